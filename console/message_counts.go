@@ -103,7 +103,7 @@ func (c *console) readInboxCounts(ctx context.Context) ([]messageCounts, error) 
 // readOutboxCounts returns a single entry, which has the counts of all topics.
 func (c *console) readOutboxCounts(ctx context.Context) ([]messageCounts, error) {
 	var counts messageCounts
-	err := c.outbox.QueryEach(ctx, "outbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
+	err := c.outbox.QueryEach(ctx, "count_outbox_unfinished", []any{maxCounted}, func(scan func(...any) error) error {
 		return counts.scanOverviewRow(scan)
 	})
 	if err != nil {
@@ -158,7 +158,7 @@ func (b *box) fillDelayedBreakdown(ctx context.Context, all []messageCounts) err
 // queues of each consumer.
 func (b *box) readDelayedBreakdowns(ctx context.Context) (map[string]delayedBreakdown, error) {
 	breakdowns := map[string]delayedBreakdown{}
-	err := b.QueryEach(ctx, b.name+"_delayed", []any{maxDelayedRows}, func(scan func(...any) error) error {
+	err := b.QueryEach(ctx, "count_"+b.name+"_delayed", []any{maxDelayedRows}, func(scan func(...any) error) error {
 		var queue string
 		var n delayedBreakdown
 		if err := scan(&queue, &n.scheduled, &n.retrying, &n.withoutFailureRecord); err != nil {
@@ -185,9 +185,9 @@ func (b *box) readDelayedBreakdowns(ctx context.Context) (map[string]delayedBrea
 	return breakdowns, err
 }
 
-// scanOverviewRow reads a row of inbox_overview or outbox_overview into s. Those statements count a queue's unfinished
-// messages, each count up to maxCounted, and return the due time of the oldest pending one. before has the destinations
-// of the columns that precede the counts.
+// scanOverviewRow reads a row of count_inbox_unfinished or count_outbox_unfinished into s. Those statements count a
+// queue's unfinished messages, each count up to maxCounted, and return the due time of the oldest pending one. before
+// has the destinations of the columns that precede the counts.
 func (s *messageCounts) scanOverviewRow(scan func(...any) error, before ...any) error {
 	var since storage.Time
 
@@ -209,7 +209,7 @@ func (s *messageCounts) scanOverviewRow(scan func(...any) error, before ...any) 
 // readConsumerCounts returns the message counts of each inbox consumer, in no particular order.
 func (b *box) readConsumerCounts(ctx context.Context) (all []messageCounts, err error) {
 	byConsumer := map[string]*messageCounts{}
-	err = b.QueryEach(ctx, "inbox_overview", []any{maxCounted}, func(scan func(...any) error) error {
+	err = b.QueryEach(ctx, "count_inbox_unfinished", []any{maxCounted}, func(scan func(...any) error) error {
 		var queue string
 		var ofQueue messageCounts
 		if err := ofQueue.scanOverviewRow(scan, &queue); err != nil {

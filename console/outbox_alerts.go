@@ -18,7 +18,7 @@ import (
 // of paused topics, and a forwarder without a recent heartbeat may still be publishing. This file checks both
 // before the summary raises an alert. It also adds publish errors to the failure groups.
 
-// maxPublishedRows is how many of the latest rows in the published state the statement last_published examines. One
+// maxPublishedRows is how many of the latest rows in the published state the statement read_last_published examines. One
 // is not enough, because the originals of edited messages have that state too.
 const maxPublishedRows = 100
 
@@ -99,7 +99,7 @@ func (c *console) unpausedBacklog(ctx context.Context, oldest time.Duration, pau
 		err = scan(&b.topic, &b.blockingTopic, &b.overdueMicros)
 		return b, err
 	}
-	topics, ok := c.outboxAlerts.backlog.read(ctx, c, "backlog", maxCounted, scanBacklog)
+	topics, ok := c.outboxAlerts.backlog.read(ctx, c, "list_overdue_topics", maxCounted, scanBacklog)
 	if !ok {
 		return oldest
 	}
@@ -135,7 +135,7 @@ func (c *console) forwarderProcess(ctx context.Context, heartbeats []activity.He
 	}
 
 	// If the query fails, last is empty, and the alert remains.
-	last, _ := c.outboxAlerts.lastPublished.read(ctx, c, "last_published", maxPublishedRows, scanTime)
+	last, _ := c.outboxAlerts.lastPublished.read(ctx, c, "read_last_published", maxPublishedRows, scanTime)
 
 	if len(last) > 0 && last[0].UTC().After(active) {
 		active = last[0].UTC()

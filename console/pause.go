@@ -160,7 +160,7 @@ func (c *console) lacksTopic(ctx context.Context, pattern string) bool {
 	// the pattern, that one does.
 	var next string
 	prefix := strings.TrimSuffix(pattern, "*")
-	err := c.outbox.QueryEach(ctx, "outbox_next_topic", []any{prefix}, func(scan func(...any) error) error {
+	err := c.outbox.QueryEach(ctx, "find_next_outbox_topic", []any{prefix}, func(scan func(...any) error) error {
 		return scan(&next)
 	})
 	if err != nil {

@@ -83,7 +83,7 @@ func (c *console) readPreviewSources(ctx context.Context, b *box, rows []row, a 
 	}
 	args := []any{sqlrun.JSON(seqs), bytesToRead, sizeLimit, withMetadata}
 
-	err = b.QueryEach(ctx, b.name+"_previews", args, func(scan func(...any) error) error {
+	err = b.QueryEach(ctx, "read_"+b.name+"_previews", args, func(scan func(...any) error) error {
 		var source previewSource
 		err := scan(
 			&source.Seq, &source.Queue, &source.Topic, &source.MessageID,

@@ -96,11 +96,12 @@ func (c *throttlesCache) setThrottles(ctx context.Context, all []messageCounts) 
 // no error if they are missing.
 //
 // Unless the last read succeeded, it first asks the catalog whether the tables are available, because the server would
-// log an error for a query of a missing table. The statement "available" returns one boolean, and "limited" returns a
-// row for each consumer that has reached a limit in the given number of microseconds.
+// log an error for a query of a missing table. The statement "is_readable" returns one boolean, and
+// "list_limited_consumers" returns a row for each consumer that has reached a limit in the given number of
+// microseconds.
 func (c *throttlesCache) refresh(ctx context.Context) (err error) {
 	if !c.tablesExist.Load() {
-		available, err := sqlrun.Query(ctx, c.statements, "available", nil, sqlrun.Column[bool])
+		available, err := sqlrun.Query(ctx, c.statements, "is_readable", nil, sqlrun.Column[bool])
 		if err != nil {
 			return err
 		}
@@ -114,7 +115,7 @@ func (c *throttlesCache) refresh(ctx context.Context) (err error) {
 		err = scan(&t.consumer, &t.limit, &t.microsSinceLastStart)
 		return t, err
 	}
-	c.reachedLimits, err = sqlrun.Query(ctx, c.statements, "limited", []any{throttledFor.Microseconds()}, scanThrottle)
+	c.reachedLimits, err = sqlrun.Query(ctx, c.statements, "list_limited_consumers", []any{throttledFor.Microseconds()}, scanThrottle)
 	c.tablesExist.Store(err == nil)
 	if err != nil {
 		return err

@@ -65,7 +65,7 @@ func TestD4_CopyOfABuiltInDialectLoads(t *testing.T) {
 
 		queries, err := copied.Load("inbox.sql")
 		require.NoError(t, err, d.Name)
-		require.NotEmpty(t, queries["begin"])
+		require.NotEmpty(t, queries["insert_inbox_row"])
 		require.Empty(t, copied.Unknown())
 	}
 }
@@ -74,27 +74,27 @@ func TestD4_CopyOfABuiltInDialectLoads(t *testing.T) {
 func TestD4_IncompleteDialectDoesNotLoad(t *testing.T) {
 	for _, d := range builtIn {
 		t.Run(d.Name+"/mistyped statement", func(t *testing.T) {
-			text := strings.Replace(readFile(t, d, "fence.sql"), "-- name: fence_bury\n", "-- name: fence_burry\n", 1)
+			text := strings.Replace(readFile(t, d, "fence.sql"), "-- name: mark_claimed_dead\n", "-- name: mark_claimed_ded\n", 1)
 			changed := withFile(t, d, "fence.sql", text)
 
 			_, err := changed.Load("outbox.sql")
-			require.EqualError(t, err, "dialect "+d.Name+" is incomplete; port these statements of the built-in dialect "+d.Name+": fence.sql: fence_bury")
-			require.Equal(t, []string{"fence.sql: fence_burry"}, changed.Unknown())
+			require.EqualError(t, err, "dialect "+d.Name+" is incomplete; port these statements of the built-in dialect "+d.Name+": fence.sql: mark_claimed_dead")
+			require.Equal(t, []string{"fence.sql: mark_claimed_ded"}, changed.Unknown())
 		})
 
 		t.Run(d.Name+"/missing file", func(t *testing.T) {
 			_, err := withFile(t, d, "retry.sql", "").Load("inbox.sql")
-			require.ErrorContains(t, err, "retry.sql: postpone")
+			require.ErrorContains(t, err, "retry.sql: upsert_retry")
 		})
 	}
 }
 
 // A statement that only one database needs is as necessary there as any other.
 func TestD4_StatementOfOneDatabaseIsRequiredInItsCopies(t *testing.T) {
-	text := strings.Replace(readFile(t, dialect.SQLite, "fence.sql"), "-- name: fence_ledger\n", "-- name: other\n", 1)
+	text := strings.Replace(readFile(t, dialect.SQLite, "fence.sql"), "-- name: mark_inbox_rows_processed\n", "-- name: other\n", 1)
 
 	_, err := withFile(t, dialect.SQLite, "fence.sql", text).Load("inbox.sql")
-	require.ErrorContains(t, err, "fence.sql: fence_ledger")
+	require.ErrorContains(t, err, "fence.sql: mark_inbox_rows_processed")
 }
 
 // statements maps "file: name" to the file, for each statement of d.

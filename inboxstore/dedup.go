@@ -44,7 +44,7 @@ type dedupStatements struct {
 	begin statementVariants // inserts an inbox row
 	find  statementVariants // reads an inbox row by message ID or idempotency key
 
-	// findHookRecords finds a compensated message, with the arguments and columns of find_batch_first; see
+	// findHookRecords finds a compensated message, with the arguments and columns of find_inbox_rows; see
 	// dedup_compensated.go.
 	findHookRecords string
 
@@ -72,18 +72,18 @@ func (v statementVariants) forKey(key inbox.Key) string {
 
 func newSQLDedup(db *sqlrun.Runner, lockWait time.Duration, paused *pauses.Table, facts *sqlFacts) *sqlDedup {
 	sql := dedupStatements{
-		begin: statementVariants{general: "begin", keyless: db.FirstAvailable("begin_keyless", "begin")},
+		begin: statementVariants{general: "insert_inbox_row", keyless: db.FirstAvailable("insert_inbox_row_keyless", "insert_inbox_row")},
 		find: statementVariants{
-			general: "find_first",
-			keyless: db.FirstAvailable("find_first_keyless", "find_first"),
+			general: "find_inbox_row",
+			keyless: db.FirstAvailable("find_inbox_row_keyless", "find_inbox_row"),
 		},
-		findHookRecords:   db.FirstAvailable("find_hook_records", "find_batch_first"),
-		leaseLeft:         db.FirstAvailable("lease_left"),
-		fenceInboxRows:    db.FirstAvailable("fence_ledger"),
-		hasKeylessBatch:   db.Has("begin_batch_keyless"),
-		hasFenceOne:       db.Has("fence_one"),
-		hasRestoringFence: db.Has("fence_one_restoring"),
-		canBlockCommits:   db.Has("guard"),
+		findHookRecords:   db.FirstAvailable("find_hook_records", "find_inbox_rows"),
+		leaseLeft:         db.FirstAvailable("read_lease_left"),
+		fenceInboxRows:    db.FirstAvailable("mark_inbox_rows_processed"),
+		hasKeylessBatch:   db.Has("insert_inbox_rows_keyless"),
+		hasFenceOne:       db.Has("mark_processed_one"),
+		hasRestoringFence: db.Has("mark_processed_one_restoring"),
+		canBlockCommits:   db.Has("block_commit"),
 	}
 
 	return &sqlDedup{db: db, sql: sql, pauses: paused, facts: facts, lockWait: lockWait, lockWaitArg: lockTimeout(lockWait)}
@@ -406,7 +406,7 @@ func (s *sqlDedup) undoInsertIfStale(
 	}
 
 	args := []any{key.Consumer, key.MessageID, claim.lease.Seq, claim.lease.Receipt}
-	stillLeased, err := s.db.Row(ctx, "retry_leased", args, new(int))
+	stillLeased, err := s.db.Row(ctx, "is_retry_leased", args, new(int))
 	if err != nil {
 		return false, err
 	}
@@ -416,7 +416,7 @@ func (s *sqlDedup) undoInsertIfStale(
 
 	// Delete the new row, so that it cannot commit and mark a message as processed whose handler has not run.
 	err = s.db.WithoutScansThenRestore(func(ctx context.Context) error {
-		_, err := s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
+		_, err := s.db.Exec(ctx, "delete_inbox_row", key.Consumer, key.MessageID)
 		return err
 	})(ctx)
 	return true, err
@@ -441,12 +441,12 @@ func (s *sqlDedup) lockUnhandled(ctx context.Context, r *record) error {
 	}
 
 	// The row's unique key stays locked until the transaction ends.
-	_, err = s.db.Exec(ctx, stmtDeleteInboxRow, r.key.Consumer, r.key.MessageID)
+	_, err = s.db.Exec(ctx, "delete_inbox_row", r.key.Consumer, r.key.MessageID)
 	return err
 }
 
 // inboxState returns the state of a message's inbox row, or "" if there is no row.
 func (s *sqlDedup) inboxState(ctx context.Context, consumer, id string) (state string, err error) {
-	_, err = s.db.Row(ctx, stmtReadInboxState, []any{consumer, id}, &state)
+	_, err = s.db.Row(ctx, "read_inbox_state", []any{consumer, id}, &state)
 	return state, err
 }

@@ -215,7 +215,7 @@ func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string
 
 	needsAllColumns := func(row keyJSON) bool { return row.Tenant != "" || row.Key != nil }
 	if !s.sql.hasKeylessBatch || slices.ContainsFunc(b.rows, needsAllColumns) {
-		return "begin_batch", append(args, sqlrun.JSON(b.rows))
+		return "insert_inbox_rows", append(args, sqlrun.JSON(b.rows))
 	}
 
 	ids := make([]string, len(b.rows))
@@ -225,7 +225,7 @@ func (s *sqlDedup) insertStatement(b *keyBatch, wait time.Duration) (name string
 		digests[i] = row.Digest
 	}
 
-	return "begin_batch_keyless", append(args, sqlrun.JSON(ids), len(ids), sqlrun.JSON(digests))
+	return "insert_inbox_rows_keyless", append(args, sqlrun.JSON(ids), len(ids), sqlrun.JSON(digests))
 }
 
 // setFresh sets the results of the inserted keys to Fresh. inserted is a JSON array of their message IDs, or "all" if
@@ -282,7 +282,7 @@ func (s *sqlDedup) findConflicts(ctx context.Context, b *keyBatch, slots []int) 
 	var columns inboxRowColumns
 	dest := append([]any{&n}, columns.dest()...)
 
-	return s.db.Each(ctx, "find_batch_first", []any{b.keys[0].Consumer, sqlrun.JSON(wanted)}, func(scan sqlrun.Scan) error {
+	return s.db.Each(ctx, "find_inbox_rows", []any{b.keys[0].Consumer, sqlrun.JSON(wanted)}, func(scan sqlrun.Scan) error {
 		if err := scan(dest...); err != nil {
 			return err
 		}
@@ -384,7 +384,7 @@ func (s sqlProtocol) TryBeginShared(
 	return s.dedup.tryBeginShared(ctx, keys, firsts)
 }
 
-// tryBeginShared inserts the inbox rows, and runs the statement guard, which makes any commit fail. The
+// tryBeginShared inserts the inbox rows, and runs the statement block_commit, which makes any commit fail. The
 // returned function lifts the guard.
 func (s *sqlDedup) tryBeginShared(
 	ctx context.Context,
@@ -396,12 +396,12 @@ func (s *sqlDedup) tryBeginShared(
 	}
 
 	unguard := func(ctx context.Context) error {
-		_, err := s.db.Exec(ctx, "unguard")
+		_, err := s.db.Exec(ctx, "unblock_commit")
 		return err
 	}
 
 	// If the driver can send the guard together with BEGIN, it needs no round trip.
-	isGuarded := s.db.Defer(ctx, "guard")
+	isGuarded := s.db.Defer(ctx, "block_commit")
 
 	// One locked row delays every message of the transaction, so the wait is limited to sharedTxLockWait.
 	outcomes, err = s.tryBeginBatch(ctx, keys, min(s.lockWait, sharedTxLockWait), delivery.BeginOptions{Firsts: firsts})
@@ -411,7 +411,7 @@ func (s *sqlDedup) tryBeginShared(
 
 	// From here until unguard, any commit fails.
 	if !isGuarded {
-		_, err = s.db.Exec(ctx, "guard")
+		_, err = s.db.Exec(ctx, "block_commit")
 	}
 	return outcomes, unguard, err
 }

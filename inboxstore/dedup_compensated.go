@@ -95,7 +95,7 @@ func (s *sqlDedup) undoInsertsIfCompensated(ctx context.Context, keys []inbox.Ke
 			}
 
 			originals[i] = compensatedOriginal(dead, key)
-			_, err = s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
+			_, err = s.db.Exec(ctx, "delete_inbox_row", key.Consumer, key.MessageID)
 			return err
 		}
 		if err := s.db.WithoutScansThenRestore(undo)(ctx); err != nil {

@@ -83,7 +83,7 @@ func (s *sqlDedup) readCompensated(ctx context.Context, key inbox.Key, claim *ro
 
 	var row record
 	const noLeaseToken = ""
-	found, err := s.db.Row(ctx, "lock_record", []any{dead.Seq, noLeaseToken}, row.lockScanDest()...)
+	found, err := s.db.Row(ctx, "lock_stored_row", []any{dead.Seq, noLeaseToken}, row.lockScanDest()...)
 	if err != nil {
 		return nil, err
 	}
@@ -196,6 +196,6 @@ func (s *sqlDedup) isReplay(ctx context.Context, claim *rowClaim) (bool, error) 
 	}
 
 	var row record
-	_, err := s.db.Row(ctx, "lock_record", []any{claim.lease.Seq, claim.lease.Receipt}, row.lockScanDest()...)
+	_, err := s.db.Row(ctx, "lock_stored_row", []any{claim.lease.Seq, claim.lease.Receipt}, row.lockScanDest()...)
 	return row.lastError.Valid, err
 }

@@ -179,22 +179,22 @@ func (s *sqlDedup) markProcessedIfLeased(
 	return seqs, errors.Join(tablesErr, inboxRowsErr)
 }
 
-// runFence runs a fence statement, with table scans disabled while the tables are small.
+// runFence runs mark_processed or mark_processed_one, with table scans disabled while the tables are small.
 //
 // PostgreSQL would otherwise plan a scan for a small table, and keep that plan after the table has grown. runFence
 // restores the planner settings before it returns successfully, so that they do not affect the handler. After an
 // error, the rollback restores them.
 func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, read func(sqlrun.Scan) error) error {
 	// settings holds the previous planner settings, or "" if none were changed.
-	settings, err := s.db.UseIndexesIfSmall(ctx, "before_"+statement)
+	settings, err := s.db.UseIndexesIfSmall(ctx, "use_indexes_to_"+statement)
 	if err != nil {
 		return err
 	}
 
-	// fence_one_restoring saves a round trip by restoring the settings itself, but only if it returns a row.
-	restores := settings != "" && statement == "fence_one" && s.sql.hasRestoringFence
+	// mark_processed_one_restoring saves a round trip by restoring the settings itself, but only if it returns a row.
+	restores := settings != "" && statement == "mark_processed_one" && s.sql.hasRestoringFence
 	if restores {
-		statement = "fence_one_restoring"
+		statement = "mark_processed_one_restoring"
 		args = append(args, settings)
 	}
 
@@ -213,7 +213,7 @@ func (s *sqlDedup) runFence(ctx context.Context, statement string, args []any, r
 	return s.db.RestoreSettings(ctx, settings)
 }
 
-// fencedRow is a result of the fence statement.
+// fencedRow is a result of the statement mark_processed.
 type fencedRow struct {
 	value any // the row number, or text with the row number and the search path
 	path  string
@@ -240,9 +240,9 @@ func (r *fencedRow) parse() (seq int64, err error) {
 // processed.
 func (s *sqlDedup) fenceStatement(leases []queue.Lease) (statement string, args []any) {
 	if len(leases) == 1 && s.sql.hasFenceOne {
-		return "fence_one", []any{leases[0].Seq, leases[0].Receipt}
+		return "mark_processed_one", []any{leases[0].Seq, leases[0].Receipt}
 	}
-	return "fence", []any{leaseList(leases)}
+	return "mark_processed", []any{leaseList(leases)}
 }
 
 // leaseList encodes leases as JSON, for use as a single statement parameter.

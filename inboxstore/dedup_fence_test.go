@@ -24,9 +24,9 @@ func TestB4_SingleMessageUsesFenceOne(t *testing.T) {
 		leases  []queue.Lease
 		want    string
 	}{
-		{dialect: dialect.Postgres, leases: one, want: "fence_one"},
-		{dialect: dialect.Postgres, leases: append(one, queue.Lease{Seq: 2, Receipt: "r"}), want: "fence"},
-		{dialect: dialect.SQLite, leases: one, want: "fence"},
+		{dialect: dialect.Postgres, leases: one, want: "mark_processed_one"},
+		{dialect: dialect.Postgres, leases: append(one, queue.Lease{Seq: 2, Receipt: "r"}), want: "mark_processed"},
+		{dialect: dialect.SQLite, leases: one, want: "mark_processed"},
 	} {
 		store := New(uow.New(unconnected{}, test.dialect))
 		require.NoError(t, store.Validate())

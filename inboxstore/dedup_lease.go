@@ -49,7 +49,7 @@ func (s *sqlDedup) takeLease(
 
 	// The new inbox row says "processed", as for TryBegin. The same transaction turns it into a lease.
 	lease := delivery.Lease{Receipt: rand.Text()}
-	err = s.changeLease(ctx, "lease", key, lease, d.Microseconds())
+	err = s.changeLease(ctx, "acquire_lease", key, lease, d.Microseconds())
 	return outcome, lease, err
 }
 
@@ -85,11 +85,12 @@ func (s sqlProtocol) ReleaseLease(ctx context.Context, key inbox.Key, lease deli
 }
 
 // changeLease runs a statement on the message's inbox row, and returns [inbox.ErrLeaseLost] if no row has changed.
-// The statement lease stores the token. The others change the row only if it has that token: renew_lease sets the expiry,
-// complete_lease marks the row as processed, and release_lease deletes it. more holds the statement's arguments after
-// the consumer, ID and token.
+// The statement acquire_lease stores the token. The others change the row only if it has that token: renew_lease sets
+// the expiry, complete_lease marks the row as processed, and release_lease deletes it. more holds the statement's
+// arguments after the consumer, ID and token.
 //
-// The statement before_lease disables table scans only while the table is small, which saves round trips on a large one.
+// The statement use_indexes_to_change_lease disables table scans only while the table is small, which saves round trips
+// on a large one.
 func (s *sqlDedup) changeLease(
 	ctx context.Context,
 	statement string,
@@ -98,7 +99,7 @@ func (s *sqlDedup) changeLease(
 	more ...any,
 ) error {
 	var n int64
-	err := s.db.WithoutScansIfSmall(ctx, "before_lease", func() (err error) {
+	err := s.db.WithoutScansIfSmall(ctx, "use_indexes_to_change_lease", func() (err error) {
 		n, err = s.db.Exec(ctx, statement, append([]any{key.Consumer, key.MessageID, lease.Receipt}, more...)...)
 		return err
 	})
@@ -128,8 +129,8 @@ func (s *sqlDedup) deleteExpiredLeases(ctx context.Context, key inbox.Key) (free
 		return false, microseconds(micros), nil
 	}
 
-	// The statement expire returns the number of deleted rows, and the microseconds left on a lease that it has kept.
-	// On PostgreSQL, its third column exists only to restore lock_timeout, so the value is unused.
+	// The statement delete_expired_leases returns the number of deleted rows, and the microseconds left on a lease that
+	// it has kept. On PostgreSQL, its third column exists only to restore lock_timeout, so the value is unused.
 	var restoredLockTimeout *string
 	var deleted, microsAfterDelete int64
 
@@ -137,7 +138,7 @@ func (s *sqlDedup) deleteExpiredLeases(ctx context.Context, key inbox.Key) (free
 	// look up one row, and expire looks up two. It runs only after a conflict with a leased row, so it can afford the
 	// extra round trips.
 	err = s.db.WithoutScansThenRestore(func(ctx context.Context) error {
-		_, err := s.db.Row(ctx, "expire", args, &deleted, &microsAfterDelete, &restoredLockTimeout)
+		_, err := s.db.Row(ctx, "delete_expired_leases", args, &deleted, &microsAfterDelete, &restoredLockTimeout)
 		return err
 	})(ctx)
 	return deleted > 0, microseconds(max(micros, microsAfterDelete)), err

@@ -73,7 +73,7 @@ func (s *sqlDedup) peekRow(ctx context.Context, key inbox.Key) (inboxRow, error)
 	return columns.row(), err
 }
 
-// findArgs returns the arguments of the statement find_first.
+// findArgs returns the arguments of the statement find_inbox_row.
 func findArgs(key inbox.Key) []any {
 	return []any{key.Consumer, key.MessageID, key.Tenant, nullable(key.IdempotencyKey)}
 }

@@ -120,7 +120,7 @@ func (s *sqlDedup) findFailedDuplicates(ctx context.Context, key inbox.Key) (dup
 
 	const maxRowsRead = 1000 // of all consumers and tenants
 	args := []any{key.Tenant, key.IdempotencyKey, maxRowsRead, rowformat.RetrySuffix}
-	err = s.db.Each(ctx, "find_former_holder", args, func(scan sqlrun.Scan) error {
+	err = s.db.Each(ctx, "find_stored_rows_by_key", args, func(scan sqlrun.Scan) error {
 		var queue, id string
 		if err := scan(&queue, &id); err != nil {
 			return err
@@ -345,7 +345,7 @@ func (s *sqlDedup) forgetSuccess(ctx context.Context, hookKey inbox.Key, outcome
 		return s.markHookRecord(ctx, hookKey, hookOutcome{compensated: true})
 	}
 
-	_, err := s.db.Exec(ctx, stmtDeleteInboxRow, hookKey.Consumer, hookKey.MessageID)
+	_, err := s.db.Exec(ctx, "delete_inbox_row", hookKey.Consumer, hookKey.MessageID)
 	return err
 }
 

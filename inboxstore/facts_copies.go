@@ -30,7 +30,7 @@ const (
 // limit for each consumer. An empty consumer selects all consumers.
 func (s *sqlFacts) findReused(ctx context.Context, consumer, id string, limit int) ([]messageRef, error) {
 	// Only the queues that have at least one "reused-" row are searched.
-	queues, err := queryConsumers(ctx, s.db, "reused_queues")
+	queues, err := queryConsumers(ctx, s.db, "list_reused_queues")
 	if err != nil {
 		return nil, err
 	}

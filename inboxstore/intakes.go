@@ -47,16 +47,16 @@ func (s sqlIntakes) deleteRowAndFailureCount(ctx context.Context, in *rowformat.
 	// the intake's retry queue, which still needs the count.
 	var retryState string
 	args := []any{rowformat.RetryQueue(in.Consumer), in.MessageID}
-	if _, err := s.db.Row(ctx, "find_record", args, new(int64), &retryState); err != nil {
+	if _, err := s.db.Row(ctx, "find_stored_row", args, new(int64), &retryState); err != nil {
 		return err
 	}
 	if retryState != storedPending {
-		if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, in.Consumer, in.MessageID); err != nil {
+		if _, err := s.db.Exec(ctx, "delete_failure_count", in.Consumer, in.MessageID); err != nil {
 			return err
 		}
 	}
 
-	_, err := s.db.Exec(ctx, stmtDeleteInboxRow, in.Consumer, in.MessageID)
+	_, err := s.db.Exec(ctx, "delete_inbox_row", in.Consumer, in.MessageID)
 	return err
 }
 
@@ -89,7 +89,7 @@ func (s sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) (
 
 	// The message stays dead, so it must not keep its ID and key in the intake.
 	if state == inboxInserted {
-		_, err = s.db.Exec(ctx, stmtDeleteInboxRow, in.Consumer, in.MessageID)
+		_, err = s.db.Exec(ctx, "delete_inbox_row", in.Consumer, in.MessageID)
 	}
 	return false, err
 }
@@ -140,9 +140,9 @@ func (s sqlIntakes) commitIfLeased(ctx context.Context, claim *rowClaim, fn func
 			return err
 		}
 
-		// lock_record locks and returns the stored row only if the lease token is current. Its columns are not needed.
+		// lock_stored_row locks and returns the stored row only if the lease token is current. Its columns are not needed.
 		args := []any{claim.lease.Seq, claim.lease.Receipt}
-		stillLeased, err := s.db.Row(ctx, "lock_record", args, new(record).lockScanDest()...)
+		stillLeased, err := s.db.Row(ctx, "lock_stored_row", args, new(record).lockScanDest()...)
 		if err != nil {
 			return err
 		}

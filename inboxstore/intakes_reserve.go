@@ -49,7 +49,7 @@ func (s sqlIntakes) releaseKeys(ctx context.Context, reservations []inbox.Key) e
 
 	return s.db.WithoutScansThenRestore(func(ctx context.Context) error {
 		for _, key := range reservations {
-			if _, err := s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID); err != nil {
+			if _, err := s.db.Exec(ctx, "delete_inbox_row", key.Consumer, key.MessageID); err != nil {
 				return err
 			}
 		}

@@ -98,10 +98,10 @@ func (s sqlIntakes) setRetained(ctx context.Context, target, id string, in rowfo
 // lockUnleased locks and loads the stored message with the row number seq, without its payload. It returns nil if the
 // row is gone or has an unexpired lease.
 func (s sqlIntakes) lockUnleased(ctx context.Context, seq int64) (*record, error) {
-	const noLeaseToken = "" // makes lock_record select only a row without a current lease
+	const noLeaseToken = "" // makes lock_stored_row select only a row without a current lease
 
 	r := &record{seq: seq}
-	found, err := s.db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, r.lockScanDest()...)
+	found, err := s.db.Row(ctx, "lock_stored_row", []any{seq, noLeaseToken}, r.lockScanDest()...)
 	if err != nil {
 		return nil, err
 	}
@@ -115,6 +115,6 @@ func (s sqlIntakes) lockUnleased(ctx context.Context, seq int64) (*record, error
 
 // relabel saves the message ID, the delivery header and the error of r, whose row the caller has locked.
 func (s sqlIntakes) relabel(ctx context.Context, r *record, escape escapeFunc) error {
-	_, err := s.db.Exec(ctx, "relabel_record", r.seq, r.key.MessageID, escape(r.metadata()), nullable(escape(r.lastError.String)))
+	_, err := s.db.Exec(ctx, "relabel_stored_row", r.seq, r.key.MessageID, escape(r.metadata()), nullable(escape(r.lastError.String)))
 	return err
 }

@@ -52,7 +52,7 @@ func newSQLOperator(
 		states:          msgstate.NewReader(work, storage.Inbox),
 		routers:         activity.NewHeartbeatTable(work),
 		throttles:       sqlrun.New(work, "throttle_operator.sql"),
-		swapLockTimeout: db.FirstAvailable("lock_wait"),
-		listWriters:     db.FirstAvailable("writers"),
+		swapLockTimeout: db.FirstAvailable("swap_lock_timeout"),
+		listWriters:     db.FirstAvailable("list_writers"),
 	}
 }

@@ -190,7 +190,7 @@ func (s *sqlOperator) cancelOrReschedule(ctx context.Context, r changeRequest) (
 			result = r.unchangedResult(state)
 
 			// A claimed message can still be changed until its delivery starts. Treat it as pending for now;
-			// the statement unclaim then finds out whether it has started.
+			// the statement release_unstarted_claim then finds out whether it has started.
 			if state == inbox.StateRunning && lockTimeoutErr == nil {
 				everyRow := func(fact) bool { return true }
 				state = c.stateIfUnclaimed(everyRow)
@@ -258,7 +258,7 @@ func (s *sqlOperator) applyChange(ctx context.Context, r changeRequest, c *messa
 		}
 
 		// The statement sets the row's due time.
-		if _, err := s.db.Exec(ctx, "reschedule", row.Seq, max(due, now)); err != nil {
+		if _, err := s.db.Exec(ctx, "reschedule_stored_row", row.Seq, max(due, now)); err != nil {
 			return err
 		}
 	}
@@ -282,7 +282,7 @@ func (s *sqlOperator) cancelPending(ctx context.Context, c *messageRows) error {
 		if err := s.requireNoSuccess(ctx, inbox.Key{Consumer: c.consumer, MessageID: c.id}); err != nil {
 			return err
 		}
-		if _, err := s.db.Exec(ctx, stmtDeleteFailureCount, c.consumer, c.id); err != nil {
+		if _, err := s.db.Exec(ctx, "delete_failure_count", c.consumer, c.id); err != nil {
 			return err
 		}
 	}
@@ -426,7 +426,7 @@ func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq, dig
 	}
 
 	// The inbox row of a canceled message says that it is processed, so that redeliveries are skipped.
-	updated, err := s.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, c.id, from, c.inboxRowTime().UnixMicro(), knownid.Arg(digest))
+	updated, err := s.db.Exec(ctx, "set_inbox_row_processed", c.consumer, c.id, from, c.inboxRowTime().UnixMicro(), knownid.Arg(digest))
 	if err != nil {
 		return err
 	}
@@ -443,7 +443,7 @@ func (s *sqlOperator) markCanceled(ctx context.Context, c *messageRows, seq, dig
 
 	// The statement also ends the row's lease, and moves the row to the main queue, which has the consumer's name,
 	// because the statements of the retry queue treat each of its rows as unfinished.
-	_, err = s.db.Exec(ctx, "cancel", seq, c.consumer, c.now.UnixMicro())
+	_, err = s.db.Exec(ctx, "cancel_stored_row", seq, c.consumer, c.now.UnixMicro())
 	return err
 }
 
@@ -474,11 +474,11 @@ func (s *sqlOperator) deleteOtherQueuedRows(ctx context.Context, c *messageRows,
 
 		sharesQueue := slices.ContainsFunc(rows, func(f *fact) bool { return f.Seq == seq && f.queue == other.queue })
 		if sharesQueue {
-			// stmtDeleteStoredRow deletes by queue and ID, so it would delete row seq too. Only a dead row can share
+			// delete_stored_row_by_id deletes by queue and ID, so it would delete row seq too. Only a dead row can share
 			// the queue (see superseded in dialect/mysql/dead.sql), and discard_dead deletes such a row by its number.
 			_, err = queryConsumers(ctx, s.db, "discard_dead", seqList(other.Seq))
 		} else {
-			_, err = s.db.Exec(ctx, stmtDeleteStoredRow, other.queue, c.id)
+			_, err = s.db.Exec(ctx, "delete_stored_row_by_id", other.queue, c.id)
 		}
 		if err != nil {
 			return err

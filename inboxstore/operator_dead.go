@@ -136,7 +136,7 @@ const (
 	withoutPayload = false
 )
 
-// Arguments with which callers in other files make the statements list_dead and list_postponed read a single row,
+// Arguments with which callers in other files make the statements list_dead and list_retrying read a single row,
 // without a filter.
 const (
 	anyConsumer = ""

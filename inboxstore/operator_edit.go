@@ -94,9 +94,9 @@ var errNotReplayable = errors.New("the message is no longer dead, or another mes
 // edit saves a copy of a dead message and then changes the message, in the transaction of ctx. It returns
 // errNotReplayable if the row is no longer dead.
 func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, escape escapeFunc) error {
-	// hold_dead locks the row if it is dead, and changes nothing. No replay or discard can then come between the
+	// lock_inbox_dead locks the row if it is dead, and changes nothing. No replay or discard can then come between the
 	// following steps.
-	locked, err := s.db.Exec(ctx, "hold_dead", seq)
+	locked, err := s.db.Exec(ctx, "lock_inbox_dead", seq)
 	if err != nil {
 		return err
 	}
@@ -120,10 +120,10 @@ func (s *sqlOperator) edit(ctx context.Context, seq int64, m Edit, escape escape
 	r.edit(m)
 	m.Metadata = rowformat.EncodeMap(r.queue, r.key.MessageID, r.message, r.origin)
 
-	// keep_as_was inserts the copy of the original. edit then replaces the payload and metadata of the dead row.
+	// save_inbox_original inserts the copy of the original. edit then replaces the payload and metadata of the dead row.
 	statements := storage.EditStatements{
-		SaveOriginal: "keep_as_was",
-		Edit:         "edit",
+		SaveOriginal: "save_inbox_original",
+		Edit:         "edit_inbox_dead",
 		Exec: func(statement string, args ...any) (int64, error) {
 			return s.db.Exec(ctx, statement, args...)
 		},
@@ -175,7 +175,7 @@ func (s *Store) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 // consumer, which contains OriginalMark, and the editor's name as the first line of its last error. readEdited removes
 // both, and returns the name in By. A row that lacks either is an ordinary processed message, and yields ErrNoRow.
 func (s *sqlOperator) readEdited(ctx context.Context, seq int64) (EditedRow, error) {
-	rows, err := sqlrun.AllInNewTx(ctx, s.db, "read_as_was", []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
+	rows, err := sqlrun.AllInNewTx(ctx, s.db, "read_inbox_original", []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
 	if err != nil {
 		return EditedRow{}, wrap("read original of edited message", err)
 	}

@@ -433,7 +433,7 @@ func (r *eraser) eraseDigestRows(ctx context.Context) error {
 	var found []messageRef
 	err := r.operator.db.Do(ctx, func(ctx context.Context) error {
 		found = nil // the transaction may be retried
-		queues, err := queryConsumers(ctx, r.operator.db, stmtListQueues)
+		queues, err := queryConsumers(ctx, r.operator.db, "list_queues")
 		if err != nil {
 			return err
 		}
@@ -836,7 +836,7 @@ func (r *eraser) hasSourcePayload(ctx context.Context, source *erasure.Source, r
 	all := len(rows) > 0
 	for _, row := range rows {
 		var same bool
-		err := r.operator.db.Each(ctx, "payload", []any{row.Seq}, func(scan sqlrun.Scan) error {
+		err := r.operator.db.Each(ctx, "read_payload", []any{row.Seq}, func(scan sqlrun.Scan) error {
 			var payload []byte
 			err := scan(&payload)
 			same = source.Matches(row.Topic, payload)

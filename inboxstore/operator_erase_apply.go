@@ -109,19 +109,19 @@ func (r *eraser) eraseRow(ctx context.Context, row *fact) error {
 		return err
 	}
 	if !row.isFinished() { // a retry that is displaced, or that another delivery has superseded
-		_, err := r.operator.db.Exec(ctx, stmtDeleteStoredRow, row.queue, row.MessageID)
+		_, err := r.operator.db.Exec(ctx, "delete_stored_row_by_id", row.queue, row.MessageID)
 		return err
 	}
 
-	// The statement erase clears the payload, digest, metadata, content type, source and ordering key. It replaces the
-	// last error with editor, so nil clears that too. The original of an edited message must retain the error's first line,
-	// which names the editor, because that line identifies the row as an original.
+	// The statement erase_stored_row clears the payload, digest, metadata, content type, source and ordering key. It
+	// replaces the last error with editor, so nil clears that too. The original of an edited message must retain the
+	// error's first line, which names the editor, because that line identifies the row as an original.
 	var editor any
 	if row.isOriginal {
 		editor = rowformat.EditorLine(row.By)
 	}
 
-	_, err := r.operator.db.Exec(ctx, "erase", row.Seq, editor)
+	_, err := r.operator.db.Exec(ctx, "erase_stored_row", row.Seq, editor)
 	return err
 }
 
@@ -197,7 +197,7 @@ func (r *eraser) reserveErasedKey(ctx context.Context, c *messageRows, key inbox
 	if state == inboxInserted && key.MessageID != c.id {
 		at := c.inboxRowTime().UnixMicro()
 		var noDigest any
-		_, err := r.operator.db.Exec(ctx, stmtSetInboxProcessed, c.consumer, key.MessageID, inboxProcessed, at, noDigest)
+		_, err := r.operator.db.Exec(ctx, "set_inbox_row_processed", c.consumer, key.MessageID, inboxProcessed, at, noDigest)
 		if err != nil {
 			return err
 		}
@@ -224,10 +224,11 @@ func (r *eraser) insertEmpty(ctx context.Context, c *messageRows, tenant string)
 		topic = c.failure.Topic
 	}
 
-	// The statement bury inserts the dead row into inbox_stored. It does not return the number, so findRecord reads it.
+	// The statement upsert_dead_row inserts the dead row into inbox_stored. It does not return the number, so
+	// findRecord reads it.
 	var noIdempotencyKey, noDigest, noOrderingKey, noContentType, noSource, noOccurrence any
 	noPayload := []byte{}
-	_, err = r.operator.db.Exec(ctx, "bury",
+	_, err = r.operator.db.Exec(ctx, "upsert_dead_row",
 		c.consumer, c.id, topic, noPayload, noMetadata, noError, noAttempts, tenant, noIdempotencyKey,
 		noDigest, noOrderingKey, noContentType, noSource, noOccurrence)
 	if err != nil {

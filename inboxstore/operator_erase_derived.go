@@ -153,7 +153,7 @@ func (r *eraser) deleteIfRedundant(ctx context.Context, m derivedMessage) error 
 	}
 
 	for _, row := range c.stored {
-		if _, err := db.Exec(ctx, stmtDeleteStoredRow, row.queue, m.id); err != nil {
+		if _, err := db.Exec(ctx, "delete_stored_row_by_id", row.queue, m.id); err != nil {
 			return err
 		}
 	}
@@ -163,7 +163,7 @@ func (r *eraser) deleteIfRedundant(ctx context.Context, m derivedMessage) error 
 		if f.table != tableInbox || !isOwn || f.IdempotencyKey != "" {
 			continue
 		}
-		if _, err := db.Exec(ctx, stmtDeleteInboxRow, f.Consumer, m.id); err != nil {
+		if _, err := db.Exec(ctx, "delete_inbox_row", f.Consumer, m.id); err != nil {
 			return err
 		}
 	}
@@ -179,7 +179,7 @@ func (r *eraser) findReplayed(ctx context.Context) (found []messageRef, err erro
 
 	consumers := []string{r.erasure.Consumer}
 	if r.erasure.Consumer == "" {
-		consumers, err = queryConsumers(ctx, db, "inbox_consumers")
+		consumers, err = queryConsumers(ctx, db, "list_inbox_consumers")
 		if err != nil {
 			return nil, err
 		}

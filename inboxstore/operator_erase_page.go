@@ -343,7 +343,7 @@ func (r *eraser) cancelPlain(ctx context.Context, messages []plannedMessage) err
 	}
 
 	for update, refs := range updates {
-		updated, err := r.execListed(ctx, "record_listed", refs, update.from, update.at)
+		updated, err := r.execListed(ctx, "set_listed_processed", refs, update.from, update.at)
 		if err != nil {
 			return err
 		}
@@ -400,7 +400,7 @@ func (r *eraser) insertInboxRows(ctx context.Context, messages []plannedMessage)
 	}
 
 	inserted := 0
-	err := r.operator.db.Each(ctx, "begin_records", []any{sqlrun.JSON(rows)}, func(sqlrun.Scan) error {
+	err := r.operator.db.Each(ctx, "insert_inbox_rows_of_stored", []any{sqlrun.JSON(rows)}, func(sqlrun.Scan) error {
 		inserted++
 		return nil
 	})

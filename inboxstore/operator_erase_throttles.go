@@ -22,7 +22,7 @@ func (r *eraser) checkThrottles(ctx context.Context) (exist bool, err error) {
 	var inCatalog, hasIndexes bool
 	db := r.operator.throttles
 	err = db.Do(ctx, func(ctx context.Context) error {
-		_, err := db.Row(ctx, "installed", nil, &inCatalog, &hasIndexes)
+		_, err := db.Row(ctx, "is_in_catalog", nil, &inCatalog, &hasIndexes)
 		return err
 	}, uow.ReadOnly())
 	if err != nil {
@@ -52,8 +52,8 @@ func (r *eraser) checkThrottles(ctx context.Context) (exist bool, err error) {
 // eraseThrottles removes the tenant's name from the tables of package router/throttle. It must follow the erasure of
 // the messages, because a claim of one of them would add the tenant again.
 func (r *eraser) eraseThrottles(ctx context.Context) error {
-	// consumers_of_tenant returns the consumers that have a rate row of the tenant, or have served the tenant last.
-	consumers, err := sqlrun.Query(ctx, r.operator.throttles, "consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
+	// list_consumers_of_tenant returns the consumers that have a rate row of the tenant, or have served the tenant last.
+	consumers, err := sqlrun.Query(ctx, r.operator.throttles, "list_consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
 	if err != nil {
 		return err
 	}

@@ -53,7 +53,7 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 		}
 
 		args := []any{filter.Consumer, filter.Topic, substring, filter.Age.Microseconds(), limit}
-		return s.db.Each(ctx, "failures", args, func(scan sqlrun.Scan) error {
+		return s.db.Each(ctx, "list_failures", args, func(scan sqlrun.Scan) error {
 			f, err := scanFailing(scan)
 			hasRoom := len(found) < filter.Limit
 			if hasRoom && (filter.Group == "" || fingerprint.Matches(filter.Group, f.LastError)) {
@@ -69,7 +69,7 @@ func (s *sqlOperator) failing(ctx context.Context, filter DeadFilter) (found []F
 	return found, nil
 }
 
-// scanFailing reads a row of the statement failures. The end of a pause moves the time of the first failure forward,
+// scanFailing reads a row of the statement list_failures. The end of a pause moves the time of the first failure forward,
 // possibly past that of the last failure, so FirstFailedAt is limited to LastFailedAt.
 func scanFailing(scan sqlrun.Scan) (f Failing, err error) {
 	var first, last int64
@@ -127,10 +127,10 @@ func (s *sqlOperator) failureGroups(ctx context.Context, filter DeadFilter) (fou
 		dead = failureRows{dead: true}
 		failing = failureRows{}
 
-		if err := s.db.Each(ctx, "dead_errors", args, dead.scan); err != nil {
+		if err := s.db.Each(ctx, "list_dead_errors", args, dead.scan); err != nil {
 			return err
 		}
-		return s.db.Each(ctx, "failing_errors", args, failing.scan)
+		return s.db.Each(ctx, "list_failing_errors", args, failing.scan)
 	})
 	if err != nil {
 		return found, wrap("failure groups", err)

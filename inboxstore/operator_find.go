@@ -95,8 +95,8 @@ type messageRef struct{ consumer, id string }
 // an inbox row with it. Dead and retrying messages have no inbox row, so a second statement searches the stored rows
 // for them.
 func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l Lookup) ([]messageRef, error) {
-	// find_holder selects the inbox rows of all consumers that have the tenant and the key.
-	currentHolders, err := s.queryByKey(ctx, "find_holder", l.Tenant, l.IdempotencyKey)
+	// find_inbox_rows_by_key selects the inbox rows of all consumers that have the tenant and the key.
+	currentHolders, err := s.queryByKey(ctx, "find_inbox_rows_by_key", l.Tenant, l.IdempotencyKey)
 	if err != nil {
 		return nil, err
 	}
@@ -107,14 +107,14 @@ func (s *sqlOperator) findByIdempotencyKey(ctx context.Context, l Lookup) ([]mes
 		return selectHolders(l, currentHolders, noFormerHolders), nil
 	}
 
-	// find_former_holder selects up to 100 dead or retrying messages with the tenant and the key. It recognizes a retry
-	// queue by RetrySuffix. latest limits how many rows it scans, and has no value for "unlimited".
+	// find_stored_rows_by_key selects up to 100 dead or retrying messages with the tenant and the key. It recognizes a
+	// retry queue by RetrySuffix. latest limits how many rows it scans, and has no value for "unlimited".
 	latest := l.Latest
 	if latest == 0 {
 		latest = math.MaxInt32
 	}
 
-	formerHolders, err := s.queryByKey(ctx, "find_former_holder", l.Tenant, l.IdempotencyKey, latest, rowformat.RetrySuffix)
+	formerHolders, err := s.queryByKey(ctx, "find_stored_rows_by_key", l.Tenant, l.IdempotencyKey, latest, rowformat.RetrySuffix)
 	return selectHolders(l, currentHolders, formerHolders), err
 }
 

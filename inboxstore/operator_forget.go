@@ -240,13 +240,13 @@ func (f *forgetter) deletePage(ctx context.Context, after string) (page forgetPa
 		// Delete the messages' processed rows in inbox_stored. If one remained and were erased later, it would
 		// have no inbox row, and the erased message would not be skipped.
 		if len(seqs) > 0 {
-			if _, err := f.operator.db.Exec(ctx, "delete_stored", seqList(seqs...)); err != nil {
+			if _, err := f.operator.db.Exec(ctx, "delete_stored_rows", seqList(seqs...)); err != nil {
 				return err
 			}
 		}
 
-		// delete_inbox deletes the inbox rows of the listed messages, if they are processed.
-		if _, err := f.operator.db.Exec(ctx, "delete_inbox", messageList(keys)); err != nil {
+		// delete_processed_inbox_rows deletes the inbox rows of the listed messages, if they are processed.
+		if _, err := f.operator.db.Exec(ctx, "delete_processed_inbox_rows", messageList(keys)); err != nil {
 			return err
 		}
 
@@ -265,7 +265,7 @@ func (f *forgetter) readAndLockPage(ctx context.Context, consumer, after string)
 
 	// The statement returns inbox rows of every state, in any order. leased is 1 if the inbox row or the message's
 	// stored row has a lease that has not expired.
-	err = f.operator.db.Each(ctx, "page", args, func(scan sqlrun.Scan) error {
+	err = f.operator.db.Each(ctx, "list_rows_to_forget", args, func(scan sqlrun.Scan) error {
 		var row forgetRow
 		var state string
 		var at storage.Time
@@ -314,7 +314,7 @@ func (f *forgetter) lockAndFindRetained(ctx context.Context, messages []forgetRo
 	}
 
 	retained := map[int64]bool{}
-	return retained, f.operator.db.Each(ctx, "lock_stored", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
+	return retained, f.operator.db.Each(ctx, "lock_rows_to_forget", []any{seqList(seqs...)}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var canceledOrErased bool
 		err := scan(&seq, &canceledOrErased)

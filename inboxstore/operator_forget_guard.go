@@ -85,9 +85,9 @@ func (s *sqlOperator) forgetGuard(consumer string) *forgetGuard {
 
 // now reads the database's clock.
 func (s *sqlOperator) now(ctx context.Context) (time.Time, error) {
-	// The statement "clock" takes no arguments, and returns the Unix time in microseconds.
+	// The statement "read_clock" takes no arguments, and returns the Unix time in microseconds.
 	var micros int64
-	_, err := s.retention.sql.RowInReadTx(ctx, "clock", nil, &micros)
+	_, err := s.retention.sql.RowInReadTx(ctx, "read_clock", nil, &micros)
 	return time.UnixMicro(micros), err
 }
 

@@ -76,10 +76,10 @@ func (s *sqlOperator) lockQueued(ctx context.Context, c *messageRows) error {
 	return s.lockAndRecheck(ctx, c, c.queuedRows())
 }
 
-// The statement unclaim skips a locked row. A running handler holds the row's lock, but so does a subscriber that
-// renews or releases the lease. A renewal or release ends quickly, so the statement is retried with backoff, for about
-// 300 ms in total. Waiting for the lock instead could deadlock with a release. SQLite has one writer at a time, and
-// needs no retry.
+// The statement release_unstarted_claim skips a locked row. A running handler holds the row's lock, but so does a
+// subscriber that renews or releases the lease. A renewal or release ends quickly, so the statement is retried with
+// backoff, for about 300 ms in total. Waiting for the lock instead could deadlock with a release. SQLite has one writer
+// at a time, and needs no retry.
 const (
 	unclaimRetries = 6
 	unclaimBackoff = 5 * time.Millisecond
@@ -91,7 +91,7 @@ func (s *sqlOperator) unclaim(ctx context.Context, c *messageRows, seq int64) (e
 	for retries := 0; ; retries++ {
 		// A lease's owner has ClaimedSuffix until the delivery starts, and the statement changes only such a row. It
 		// makes the row pending, and undoes the attempt that the claim has counted.
-		unclaimed, err := s.db.Exec(ctx, "unclaim", seq, rowformat.ClaimedSuffix)
+		unclaimed, err := s.db.Exec(ctx, "release_unstarted_claim", seq, rowformat.ClaimedSuffix)
 		if err != nil {
 			return false, err
 		}
@@ -121,7 +121,7 @@ func (s *sqlOperator) lockAndRecheck(ctx context.Context, c *messageRows, rows [
 	for _, row := range rows {
 		// The statement locks the row only if the row still has the state that was read.
 		var metadata string
-		found, err := s.db.Row(ctx, "lock", []any{row.Seq, row.state}, &metadata)
+		found, err := s.db.Row(ctx, "lock_row_in_state", []any{row.Seq, row.state}, &metadata)
 		if err != nil {
 			return err
 		}

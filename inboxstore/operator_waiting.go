@@ -90,11 +90,11 @@ func (s *sqlOperator) listWaiting(ctx context.Context, f DeadFilter, payload boo
 	args := []any{
 		rowformat.RetrySuffix, f.Consumer, f.Topic, f.Error, f.Age.Microseconds(), f.After, f.Limit, payload, f.Tenant,
 	}
-	found, err = sqlrun.AllInNewTx(ctx, s.db, "list_postponed", args, scanWaiting, uow.ReadOnly())
+	found, err = sqlrun.AllInNewTx(ctx, s.db, "list_retrying", args, scanWaiting, uow.ReadOnly())
 	return found, wrap("list retrying messages", err)
 }
 
-// scanWaiting reads a row of the statement list_postponed.
+// scanWaiting reads a row of the statement list_retrying.
 func scanWaiting(scan sqlrun.Scan) (row WaitingRow, err error) {
 	var (
 		id, metadata                 string

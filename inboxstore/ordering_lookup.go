@@ -158,7 +158,7 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 		case idPos > 0 && idPos <= len(ids):
 			result.ids[ids[idPos-1]] = true
 		default:
-			return fmt.Errorf("find_stored returned the invalid positions %d and %d", keyPos, idPos)
+			return fmt.Errorf("find_stored_keys_and_ids returned the invalid positions %d and %d", keyPos, idPos)
 		}
 
 		return nil
@@ -169,9 +169,9 @@ func (s *sqlOrdering) findStored(ctx context.Context, g *lookupGroup) *lookupRes
 
 	// If RetryInTx repeats the read, the rows of the failed read stay in result. That is safe, because an extra entry
 	// only makes a call run its own statements.
-	err := s.db.EachWithoutTx(ctx, "find_stored", args, add)
+	err := s.db.EachWithoutTx(ctx, "find_stored_keys_and_ids", args, add)
 	err = s.db.RetryInTx(sqlrun.IfRetryable, err, func() error {
-		return s.db.InReadTx(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored", args, add) })
+		return s.db.InReadTx(ctx, func(ctx context.Context) error { return s.db.Each(ctx, "find_stored_keys_and_ids", args, add) })
 	})
 	if err != nil {
 		return nil

@@ -96,7 +96,7 @@ func (s *Store) StoredConsumers(ctx context.Context) (names []string, err error)
 
 // storedConsumers lists the queues that have rows, and reduces their names to those of their consumers.
 func (s *sqlQueue) storedConsumers(ctx context.Context) (names []string, err error) {
-	names, err = sqlrun.AllInNewTx(ctx, s.db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
+	names, err = sqlrun.AllInNewTx(ctx, s.db, "list_queues", nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
 		return nil, wrap("list consumers", err)
 	}

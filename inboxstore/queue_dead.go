@@ -175,7 +175,7 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, later knownid.Late
 		return deadID{}, err
 	}
 	if compensated != nil {
-		_, err = s.db.Exec(ctx, stmtDeleteInboxRow, key.Consumer, key.MessageID)
+		_, err = s.db.Exec(ctx, "delete_inbox_row", key.Consumer, key.MessageID)
 		return deadID{compensated: compensated, first: compareWithCompensated(compensated, later)}, err
 	}
 
@@ -202,7 +202,7 @@ func (s *sqlQueue) freeUnlessCompensated(ctx context.Context, later knownid.Late
 // since the append.
 func (s *sqlQueue) lockDead(ctx context.Context, key inbox.Key) (*record, error) {
 	var seq int64
-	found, err := s.db.Row(ctx, "find_record", []any{key.Consumer, key.MessageID}, &seq, new(string))
+	found, err := s.db.Row(ctx, "find_stored_row", []any{key.Consumer, key.MessageID}, &seq, new(string))
 	if err != nil {
 		return nil, err
 	}
@@ -211,7 +211,7 @@ func (s *sqlQueue) lockDead(ctx context.Context, key inbox.Key) (*record, error)
 	}
 
 	const noLeaseToken = ""
-	locked, err := s.db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, new(record).lockScanDest()...)
+	locked, err := s.db.Row(ctx, "lock_stored_row", []any{seq, noLeaseToken}, new(record).lockScanDest()...)
 	if err != nil {
 		return nil, err
 	}
@@ -224,11 +224,11 @@ func (s *sqlQueue) lockDead(ctx context.Context, key inbox.Key) (*record, error)
 
 // deleteAccepted deletes a message's inbox row, and its row in the consumer's own queue.
 func (s *sqlQueue) deleteAccepted(ctx context.Context, consumer, id string) error {
-	if _, err := s.db.Exec(ctx, stmtDeleteInboxRow, consumer, id); err != nil {
+	if _, err := s.db.Exec(ctx, "delete_inbox_row", consumer, id); err != nil {
 		return err
 	}
 
-	_, err := s.db.Exec(ctx, stmtDeleteStoredRow, consumer, id)
+	_, err := s.db.Exec(ctx, "delete_stored_row_by_id", consumer, id)
 	return err
 }
 

@@ -171,13 +171,13 @@ func (s *sqlRetention) purge(ctx context.Context, keep Retention, limit int) (in
 func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	stored := func(name, state string, retention time.Duration) purge.Kind {
 		purgeState := func(ctx context.Context, c *purge.Chunk) (int64, error) {
-			return s.purgeStored(ctx, c, "lock_stored", state)
+			return s.purgeStored(ctx, c, "lock_expired_stored", state)
 		}
 		return purge.Kind{
 			Name:            name,
 			Retention:       retention,
 			Delete:          purge.InNewTx(s.sql, purgeState),
-			OldestStatement: "oldest_stored",
+			OldestStatement: "find_oldest_stored",
 			Args:            []any{state},
 		}
 	}
@@ -188,15 +188,15 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 	}
 
 	purgeFailures := func(ctx context.Context, c *purge.Chunk) (int64, error) {
-		return c.Delete(ctx, s.sql, "delete_failures")
+		return c.Delete(ctx, s.sql, "purge_failures")
 	}
 
 	return []purge.Kind{
-		{Name: "processed", Retention: keep.Processed, Delete: purge.InNewTx(s.sql, s.purgeProcessed), OldestStatement: "oldest_inbox"},
+		{Name: "processed", Retention: keep.Processed, Delete: purge.InNewTx(s.sql, s.purgeProcessed), OldestStatement: "find_oldest_inbox_row"},
 		stored("stored", storedProcessed, keep.Stored),
 		stored("canceled", storedCanceled, keep.Stored),
 		dead,
-		{Name: "failure", Retention: keep.failureCountAge(), Delete: purge.InNewTx(s.sql, purgeFailures), OldestStatement: "oldest_failure"},
+		{Name: "failure", Retention: keep.failureCountAge(), Delete: purge.InNewTx(s.sql, purgeFailures), OldestStatement: "find_oldest_failure"},
 	}
 }
 
@@ -204,14 +204,14 @@ func (s *sqlRetention) kinds(keep Retention) []purge.Kind {
 func (s *sqlRetention) deadKindOf(consumers []string, retention time.Duration) purge.Kind {
 	list := sqlrun.JSON(append([]string{}, consumers...)) // nil would be encoded as null
 	purgeDead := func(ctx context.Context, c *purge.Chunk) (int64, error) {
-		return s.purgeStored(ctx, c, "lock_stored_of", storedDead, list)
+		return s.purgeStored(ctx, c, "lock_expired_stored_of", storedDead, list)
 	}
 
 	return purge.Kind{
 		Name:            "dead",
 		Retention:       retention,
 		Delete:          purge.InNewTx(s.sql, purgeDead),
-		OldestStatement: "oldest_stored_of",
+		OldestStatement: "find_oldest_stored_of",
 		Args:            []any{storedDead, list},
 	}
 }
@@ -268,7 +268,7 @@ func (s *sqlRetention) deleteInboxRows(
 		}
 	}
 
-	_, err = c.DeleteAndScan(ctx, s.sql, "delete_inbox", nil, dest, collect)
+	_, err = c.DeleteAndScan(ctx, s.sql, "purge_inbox_rows", nil, dest, collect)
 	return keys, successes, err
 }
 
@@ -305,7 +305,7 @@ func (s *sqlRetention) deleteRelated(ctx context.Context, deleted []inbox.Key) e
 // moveRemainingDead gives the dead rows that deleteRelated has left their "reused-" IDs. Bulk replays have skipped
 // them because of the inbox row, and must continue to. The processed message may have been their corrected resend.
 func (s *sqlRetention) moveRemainingDead(ctx context.Context, list string) error {
-	seqs, err := sqlrun.All(ctx, s.sql, "remaining_dead", []any{list}, sqlrun.Column[int64])
+	seqs, err := sqlrun.All(ctx, s.sql, "lock_remaining_dead", []any{list}, sqlrun.Column[int64])
 	if err != nil {
 		return err
 	}
@@ -366,7 +366,7 @@ func (s *sqlRetention) purgeStored(ctx context.Context, c *purge.Chunk, statemen
 	}
 
 	if len(toStrip) > 0 {
-		if _, err := s.sql.Exec(ctx, "strip", seqList(toStrip...)); err != nil {
+		if _, err := s.sql.Exec(ctx, "strip_stored_rows", seqList(toStrip...)); err != nil {
 			return 0, err
 		}
 	}
@@ -397,7 +397,7 @@ func (s *sqlRetention) purgeStripped(ctx context.Context, retention time.Duratio
 
 	for _, state := range []string{storedProcessed, storedCanceled} {
 		deleteChunk := purge.InNewTx(s.sql, func(ctx context.Context, c *purge.Chunk) (int64, error) {
-			return c.Delete(ctx, s.sql, "delete_stripped", c.From.Seq, state)
+			return c.Delete(ctx, s.sql, "purge_stripped", c.From.Seq, state)
 		})
 
 		for c := (purge.Chunk{Retention: retention, Limit: limit}); ; c.From = c.Next {

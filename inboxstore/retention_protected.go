@@ -111,8 +111,8 @@ func (s *sqlRetention) restoreProtected(
 // hasStoredMessages reports whether the consumer of one of the keys has a stored message. For a dead hook's key, that
 // is the consumer to which the hook belongs. The check saves the costlier readProtected.
 func (s *sqlRetention) hasStoredMessages(ctx context.Context, keys []inbox.Key) (bool, error) {
-	// stmtListQueues lists the queues that have stored messages. A queue belongs to one consumer.
-	queues, err := queryConsumers(ctx, s.db, stmtListQueues)
+	// list_queues lists the queues that have stored messages. A queue belongs to one consumer.
+	queues, err := queryConsumers(ctx, s.db, "list_queues")
 	if err != nil {
 		return false, err
 	}
@@ -147,5 +147,5 @@ func (s *sqlRetention) readProtected(ctx context.Context) (map[inbox.Key]bool, e
 		return nil
 	}
 
-	return keys, s.sql.Each(ctx, "copies", nil, read)
+	return keys, s.sql.Each(ctx, "list_rows_with_other_id", nil, read)
 }

@@ -16,8 +16,7 @@ import (
 // their row numbers. An intake's inbox rows are changed one at a time.
 //
 // Here an accepted message is one that Accept stored, which has an inbox row unless it is dead. A retry is a
-// broker's message in the retry queue, which has none. In statement names, "begin" inserts inbox rows, "unstage"
-// deletes them, and "forget" deletes failure counts.
+// broker's message in the retry queue, which has none.
 
 // recordJSON is the JSON form of a row in the statements of bulk.sql. The statements read IDs and keys
 // from the row, because JSON cannot hold invalid UTF-8, which another program may have stored.
@@ -81,7 +80,7 @@ func (s *transitions) lockPage(
 	seqs []int64,
 	keep func(*record) bool,
 ) (records []*record, err error) {
-	err = s.db.Each(ctx, "lock_records", []any{seqList(seqs...), lockTimeout(s.dedup.lockWait)}, func(scan sqlrun.Scan) error {
+	err = s.db.Each(ctx, "lock_stored_rows", []any{seqList(seqs...), lockTimeout(s.dedup.lockWait)}, func(scan sqlrun.Scan) error {
 		r := new(record)
 		if err := scan(append([]any{&r.seq}, r.lockScanDest()...)...); err != nil {
 			return err
@@ -109,7 +108,7 @@ type neighbors struct {
 // row decides the state, unless the ID's row is processed or accepted.
 func (s *transitions) findNeighbors(ctx context.Context, records []*record) (map[int64]neighbors, error) {
 	found := make(map[int64]neighbors, len(records))
-	err := s.eachRecord(ctx, "find_records", recordsJSON(records), func(scan sqlrun.Scan) error {
+	err := s.eachRecord(ctx, "read_inbox_states_of_stored", recordsJSON(records), func(scan sqlrun.Scan) error {
 		var seq int64
 		var byID, byKey *string
 		var n neighbors
@@ -202,16 +201,16 @@ func (s *transitions) replay(ctx context.Context, seqs []int64) (consumers []str
 	// An accepted message needs its inbox row again. The statement skips a message whose ID or idempotency key already
 	// has one.
 	if len(accepted) > 0 {
-		if _, err := s.db.Exec(ctx, stmtInsertReplayedInboxRows, seqList(accepted...), lockTimeout(s.dedup.lockWait)); err != nil {
+		if _, err := s.db.Exec(ctx, "insert_replayed_inbox_rows", seqList(accepted...), lockTimeout(s.dedup.lockWait)); err != nil {
 			return nil, err
 		}
 	}
 
-	// requeue_records makes the rows due now, resets their attempts, and gives them new numbers. It returns the new
+	// replay_stored_rows makes the rows due now, resets their attempts, and gives them new numbers. It returns the new
 	// number and the queue of each. It skips an accepted message that got no inbox row, and a broker's message whose ID
 	// is already in the retry queue.
 	var requeued []recordJSON
-	err = s.eachRecord(ctx, "requeue_records", recordsJSON(chosen), func(scan sqlrun.Scan) error {
+	err = s.eachRecord(ctx, "replay_stored_rows", recordsJSON(chosen), func(scan sqlrun.Scan) error {
 		var row recordJSON
 		var queue string
 		err := scan(&row.Seq, &queue)
@@ -223,7 +222,7 @@ func (s *transitions) replay(ctx context.Context, seqs []int64) (consumers []str
 		return consumers, err
 	}
 
-	if err := s.execRecords(ctx, "forget_records", requeued); err != nil {
+	if err := s.execRecords(ctx, "delete_failure_counts_of_stored", requeued); err != nil {
 		return consumers, err
 	}
 
@@ -390,7 +389,7 @@ func (s *transitions) giveUp(
 	}
 
 	// A dead message has no inbox row. Delete those of the accepted messages, and those inserted for the check.
-	if err := s.execRecords(ctx, "unstage_records", recordsJSON(slices.Concat(accepted, inserted))); err != nil {
+	if err := s.execRecords(ctx, "delete_inbox_rows_of_stored", recordsJSON(slices.Concat(accepted, inserted))); err != nil {
 		return nil, nil, err
 	}
 
@@ -421,7 +420,7 @@ func (s *transitions) giveUpAfterComparing(ctx context.Context, r *record, escap
 		return err
 	}
 
-	_, err := s.db.Exec(ctx, stmtDeleteFailureCount, r.key.Consumer, r.key.MessageID)
+	_, err := s.db.Exec(ctx, "delete_failure_count", r.key.Consumer, r.key.MessageID)
 	return err
 }
 
@@ -454,9 +453,10 @@ func (s *transitions) insertInboxRows(
 		}
 	}
 
-	// begin_records skips a row that conflicts with an existing inbox row, and returns the IDs of the inserted rows.
+	// insert_inbox_rows_of_stored skips a row that conflicts with an existing inbox row, and returns the IDs of the
+	// inserted rows.
 	insertedIDs := identitySet{}
-	err = s.eachRecord(ctx, "begin_records", rows, func(scan sqlrun.Scan) error {
+	err = s.eachRecord(ctx, "insert_inbox_rows_of_stored", rows, func(scan sqlrun.Scan) error {
 		var key inbox.Key
 		err := scan(&key.Consumer, &key.MessageID)
 		insertedIDs.add(identities(key)...)
@@ -506,7 +506,7 @@ func (s *transitions) buryRecords(ctx context.Context, records []*record, errorT
 			continue
 		}
 
-		if err := s.execRecords(ctx, "bury_records", rows, errorText); err != nil {
+		if err := s.execRecords(ctx, "mark_stored_rows_dead", rows, errorText); err != nil {
 			return err
 		}
 
@@ -514,5 +514,5 @@ func (s *transitions) buryRecords(ctx context.Context, records []*record, errorT
 		size = 0
 	}
 
-	return s.execRecords(ctx, "forget_records", recordsJSON(records))
+	return s.execRecords(ctx, "delete_failure_counts_of_stored", recordsJSON(records))
 }

@@ -79,7 +79,7 @@ func (s *sqlFailures) increment(
 	topic := escape(inbox.Clean(f.Topic, inbox.MaxID))
 	lastError := escape(inbox.Clean(f.Error, MaxErrorLength))
 	args := []any{f.Consumer, f.MessageID, topic, lastError, addedAttempts, opts.FailedInHandler}
-	if _, err := s.db.Row(ctx, stmtUpsertFailureCount, args, &attempts); err != nil {
+	if _, err := s.db.Row(ctx, "increment_failure_count", args, &attempts); err != nil {
 		return 0, err
 	}
 
@@ -93,7 +93,7 @@ func (s *sqlFailures) increment(
 	}
 	if excused {
 		attempts--
-		if _, err := s.db.Exec(ctx, "uncount", f.Consumer, f.MessageID); err != nil {
+		if _, err := s.db.Exec(ctx, "decrement_failure_count", f.Consumer, f.MessageID); err != nil {
 			return attempts, err
 		}
 	}
@@ -130,7 +130,7 @@ func (s *sqlFailures) noteFailure(ctx context.Context, f delivery.Failure, opts 
 func (s *sqlFailures) hasSuccess(ctx context.Context, d inbox.Dead, opts callOptions) (bool, error) {
 	for _, id := range opts.countedIDs(d) {
 		var hadSuccess bool
-		if _, err := s.db.Row(ctx, "had_success", []any{d.Consumer, id}, &hadSuccess); err != nil {
+		if _, err := s.db.Row(ctx, "read_had_success", []any{d.Consumer, id}, &hadSuccess); err != nil {
 			return false, err
 		}
 		if hadSuccess {
@@ -158,7 +158,7 @@ func (s *sqlFailures) isExcused(ctx context.Context, f delivery.Failure, period,
 	}
 
 	var micros int64
-	found, err := s.db.Row(ctx, "failing_for", []any{f.Consumer, f.MessageID}, &micros)
+	found, err := s.db.Row(ctx, "read_failing_duration", []any{f.Consumer, f.MessageID}, &micros)
 	if err != nil {
 		return false, err
 	}
@@ -195,7 +195,7 @@ func (s sqlProtocol) Uncount(ctx context.Context, consumer, messageID string, re
 // because it records the failure of an earlier delivery whose message is already stored.
 func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, retainFirstCount bool) error {
 	err := s.db.InNewTx(ctx, func(ctx context.Context) error {
-		n, err := s.db.Exec(ctx, "uncount", consumer, messageID)
+		n, err := s.db.Exec(ctx, "decrement_failure_count", consumer, messageID)
 		if err != nil {
 			return err
 		}
@@ -203,8 +203,8 @@ func (s *sqlFailures) uncount(ctx context.Context, consumer, messageID string, r
 			return nil
 		}
 
-		// The statement "uncount" changes only a count above 1. A count of 1 is undone by deleting its row.
-		_, err = s.db.Exec(ctx, "uncount_last", consumer, messageID)
+		// The statement "decrement_failure_count" changes only a count above 1. A count of 1 is undone by deleting its row.
+		_, err = s.db.Exec(ctx, "delete_failure_count_of_one", consumer, messageID)
 		return err
 	})
 	return wrap("decrement failure count", err)
@@ -220,7 +220,7 @@ func (s sqlProtocol) Forget(ctx context.Context, consumer, messageID string) err
 
 // deleteCount deletes the failure count of a message.
 func (s *sqlFailures) deleteCount(ctx context.Context, consumer, messageID string) error {
-	_, err := s.db.ExecInNewTx(ctx, stmtDeleteFailureCount, consumer, messageID)
+	_, err := s.db.ExecInNewTx(ctx, "delete_failure_count", consumer, messageID)
 	return wrap("reset failure count", err)
 }
 
@@ -279,7 +279,7 @@ func (s *sqlFailures) count(ctx context.Context, key inbox.Key) (n int, err erro
 
 // readCount returns a message's failure count, or 0 if it has none. It runs in the transaction of ctx.
 func (s *sqlFailures) readCount(ctx context.Context, key inbox.Key) (n int, err error) {
-	_, err = s.db.Row(ctx, "failure_count", []any{key.Consumer, key.MessageID}, &n)
+	_, err = s.db.Row(ctx, "read_failure_count", []any{key.Consumer, key.MessageID}, &n)
 	return n, err
 }
 

@@ -52,7 +52,7 @@ func (r *record) asReusedRow() *record {
 // operator has replayed the message, so row seq is deleted, and the result is nil.
 func moveToReusedID(ctx context.Context, db *sqlrun.Runner, seq int64) (*record, error) {
 	const noLeaseToken = ""
-	locked, err := db.Row(ctx, "lock_record", []any{seq, noLeaseToken}, new(record).lockScanDest()...)
+	locked, err := db.Row(ctx, "lock_stored_row", []any{seq, noLeaseToken}, new(record).lockScanDest()...)
 	if err != nil {
 		return nil, err
 	}
@@ -68,12 +68,12 @@ func moveToReusedID(ctx context.Context, db *sqlrun.Runner, seq int64) (*record,
 
 	var otherSeq int64
 	var otherState string
-	found, err := db.Row(ctx, "find_record", []any{r.key.Consumer, moved.key.MessageID}, &otherSeq, &otherState)
+	found, err := db.Row(ctx, "find_stored_row", []any{r.key.Consumer, moved.key.MessageID}, &otherSeq, &otherState)
 	if err != nil {
 		return nil, err
 	}
 	if found && otherState != storedDead {
-		_, err := db.Exec(ctx, "delete_record", seq)
+		_, err := db.Exec(ctx, "delete_stored_row", seq)
 		return nil, err
 	}
 	if found {
@@ -96,7 +96,7 @@ func saveIdentity(ctx context.Context, db *sqlrun.Runner, r *record) error {
 	// The database's encoding may lack a character that decoding the metadata has unescaped.
 	metadata := storage.EscapeASCII(r.metadata())
 
-	_, err := db.Exec(ctx, "move_record", r.seq, r.key.MessageID, nullable(r.key.IdempotencyKey), metadata,
+	_, err := db.Exec(ctx, "set_stored_identity", r.seq, r.key.MessageID, nullable(r.key.IdempotencyKey), metadata,
 		r.lastError.String, knownid.Arg(r.key.Digest))
 	return err
 }
@@ -248,10 +248,10 @@ func lockAndDeleteFailureCount(ctx context.Context, db *sqlrun.Runner, consumer,
 		failedInHandler = false
 	)
 	args := []any{consumer, id, noTopic, noError, noIncrement, failedInHandler}
-	if _, err := db.Row(ctx, stmtUpsertFailureCount, args, new(int)); err != nil {
+	if _, err := db.Row(ctx, "increment_failure_count", args, new(int)); err != nil {
 		return err
 	}
 
-	_, err := db.Exec(ctx, stmtDeleteFailureCount, consumer, id)
+	_, err := db.Exec(ctx, "delete_failure_count", consumer, id)
 	return err
 }

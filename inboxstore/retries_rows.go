@@ -26,7 +26,7 @@ type storedRows struct {
 
 // findRecord returns the number and state of a message's row in one queue. The state is "" if there is no row.
 func (s *storedRows) findRecord(ctx context.Context, queue, id string) (seq int64, state string, err error) {
-	_, err = s.db.Row(ctx, "find_record", []any{queue, id}, &seq, &state)
+	_, err = s.db.Row(ctx, "find_stored_row", []any{queue, id}, &seq, &state)
 	return seq, state, err
 }
 
@@ -55,7 +55,7 @@ func (s *storedRows) deleteRetry(ctx context.Context, r *record) error {
 		return nil
 	}
 
-	_, err = s.db.Exec(ctx, stmtDeleteStoredRow, queue, r.key.MessageID)
+	_, err = s.db.Exec(ctx, "delete_stored_row_by_id", queue, r.key.MessageID)
 	return err
 }
 
@@ -76,8 +76,8 @@ func (s *storedRows) replaceContent(ctx context.Context, r *record, content []an
 	return err
 }
 
-// insertDead stores a message as dead in the queue of accepted messages. The statement bury inserts a row there, or
-// overwrites that of the same message. insertDead then deletes the message's row in the retry queue, if any.
+// insertDead stores a message as dead in the queue of accepted messages. The statement upsert_dead_row inserts a row
+// there, or overwrites that of the same message. insertDead then deletes the message's row in the retry queue, if any.
 //
 // It is used when the application calls Bury itself rather than through the middlewares.
 func (s *storedRows) insertDead(ctx context.Context, r *record, escape escapeFunc) error {
@@ -107,7 +107,7 @@ func (s *storedRows) upsertDead(ctx context.Context, r *record, escape escapeFun
 		occurredAt = r.occurredAt.UnixMicro()
 	}
 
-	_, err := s.db.Exec(ctx, "bury",
+	_, err := s.db.Exec(ctx, "upsert_dead_row",
 		key.Consumer, key.MessageID, escape(r.topic), r.payload(), escape(metadata),
 		escape(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey), knownid.Arg(key.Digest),
 		nullable(r.orderingKey), nullable(r.contentType), nullable(r.source), occurredAt)
@@ -166,7 +166,7 @@ func (s *storedRows) postponeAgain(
 	wait time.Duration,
 	escape escapeFunc,
 ) error {
-	return s.execFenced(ctx, "postpone_again",
+	return s.execFenced(ctx, "back_off_claimed",
 		claim.lease.Seq, claim.lease.Receipt, escape(failed.lastError.String), failed.attempts, wait.Microseconds())
 }
 

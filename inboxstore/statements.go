@@ -20,21 +20,6 @@ var sqlFiles = []string{
 	"lifecycle.sql", "bulk.sql", "poll.sql", "backlog.sql", "accept.sql", "ignored.sql", "hook_records.sql",
 }
 
-// Statements whose names in the SQL files do not say what they do.
-const (
-	stmtDeleteInboxRow          = "unstage" // takes the consumer and the message ID
-	stmtDeleteFailureCount      = "forget"
-	stmtDeleteStoredRow         = "unpostpone" // deletes a message's row from one queue
-	stmtReadInboxState          = "exists"     // takes the consumer and the message ID
-	stmtSetInboxProcessed       = "record"
-	stmtUpsertFailureCount      = "fail"
-	stmtInsertBlocked           = "behind" // inserts a message into the retry queue, unless that queue has a row with its ID
-	stmtReadKeyHead             = "postponed"
-	stmtDeleteLeasedRetries     = "retried"
-	stmtListQueues              = "consumers"
-	stmtInsertReplayedInboxRows = "replay_ledger"
-)
-
 // escapeFunc adapts text to the encoding of the database. It returns the text unchanged unless the database has
 // rejected a character; see [writeSeparately].
 type escapeFunc = func(string) string

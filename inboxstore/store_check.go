@@ -36,14 +36,14 @@ func (s *Store) Check(ctx context.Context) error {
 	inMemory := false
 	problem := ""
 	err := s.db.InReadTx(ctx, func(ctx context.Context) error {
-		// The statement "isolation" returns this transaction's isolation level, in lowercase words.
-		if _, err := s.db.Row(ctx, "isolation", nil, &level); err != nil {
+		// The statement "read_isolation_level" returns this transaction's isolation level, in lowercase words.
+		if _, err := s.db.Row(ctx, "read_isolation_level", nil, &level); err != nil {
 			return err
 		}
 
-		// The statement "patience" reads SQLite's busy timeout. Other dialects lack it, so Row does nothing, and
+		// The statement "read_busy_timeout" reads SQLite's busy timeout. Other dialects lack it, so Row does nothing, and
 		// busyTimeout keeps the initial value 1, which passes the check below.
-		if _, err := s.db.Row(ctx, s.db.FirstAvailable("patience"), nil, &busyTimeout, &inMemory); err != nil {
+		if _, err := s.db.Row(ctx, s.db.FirstAvailable("read_busy_timeout"), nil, &busyTimeout, &inMemory); err != nil {
 			return err
 		}
 
@@ -84,9 +84,9 @@ func (s *Store) hasOneConnection() bool {
 
 // tableProblem describes a change to the inbox table that would lose or repeat messages, or returns "".
 func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
-	// The statement "faults" returns a description if the table has lost a unique index that deduplication needs. If a
-	// dialect lacks one of the statements in this function, Row finds no row.
-	found, err := s.db.Row(ctx, s.db.FirstAvailable("faults"), nil, &problem)
+	// The statement "list_index_problems" returns a description if the table has lost a unique index that deduplication
+	// needs. If a dialect lacks one of the statements in this function, Row finds no row.
+	found, err := s.db.Row(ctx, s.db.FirstAvailable("list_index_problems"), nil, &problem)
 	if err != nil {
 		return problem, err
 	}
@@ -94,9 +94,9 @@ func (s *Store) tableProblem(ctx context.Context) (problem string, err error) {
 		return problem, nil
 	}
 
-	// The statement "redirecting_trigger" describes a trigger that may redirect inserts to other tables. The insert of
+	// The statement "find_redirecting_trigger" describes a trigger that may redirect inserts to other tables. The insert of
 	// an inbox row would then no longer show whether a message is new.
-	hasTrigger, err := s.db.Row(ctx, s.db.FirstAvailable("redirecting_trigger"), nil, &problem)
+	hasTrigger, err := s.db.Row(ctx, s.db.FirstAvailable("find_redirecting_trigger"), nil, &problem)
 	if err != nil {
 		return "", err
 	}

@@ -29,7 +29,7 @@ func digestOfRow(id string, msg *message.Message, origin rowformat.Origin) int64
 func computeMissingDigest(ctx context.Context, db *sqlrun.Runner, seq int64) (int64, error) {
 	var queue, id, metadata string
 	var payload []byte
-	found, err := db.Row(ctx, "content_without_digest", []any{seq}, &queue, &id, &payload, &metadata)
+	found, err := db.Row(ctx, "read_content_without_digest", []any{seq}, &queue, &id, &payload, &metadata)
 	if err != nil {
 		return 0, err
 	}

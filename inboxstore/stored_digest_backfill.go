@@ -82,7 +82,7 @@ func (b *digestBackfill) completeRetries(ctx context.Context, db *sqlrun.Runner,
 		return nil
 	}
 
-	queues, err := sqlrun.AllInNewTx(ctx, db, stmtListQueues, nil, sqlrun.Column[string], uow.ReadOnly())
+	queues, err := sqlrun.AllInNewTx(ctx, db, "list_queues", nil, sqlrun.Column[string], uow.ReadOnly())
 	if err != nil {
 		return err
 	}

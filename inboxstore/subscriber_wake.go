@@ -157,9 +157,9 @@ func (l *retryListener) wakeBlocked(ctx context.Context, store *Store) {
 func findKeyedRetries(ctx context.Context, store *Store, consumer string) (found, due bool, err error) {
 	queue := rowformat.RetryQueue(consumer)
 
-	// first_keyed reads one row. It returns none only if the queue has no unclaimed row with an ordering key, and false
-	// only if no such row is due.
-	found, err = store.db.RowInReadTx(ctx, "first_keyed", []any{queue}, &due)
+	// has_due_keyed_row reads one row. It returns none only if the queue has no unclaimed row with an ordering key, and
+	// false only if no such row is due.
+	found, err = store.db.RowInReadTx(ctx, "has_due_keyed_row", []any{queue}, &due)
 	return found, due, err
 }
 

@@ -55,7 +55,7 @@ func pendingIndexSteps(ctx context.Context, db querier, d dialect.Dialect) (miss
 	}
 
 	// missing_indexes compares the wanted indexes with the catalog, and returns a row for each step.
-	err = queryCatalog(ctx, db, d, "missing_indexes", wanted, func(scan func(...any) error) error {
+	err = queryCatalog(ctx, db, d, "list_missing_indexes", wanted, func(scan func(...any) error) error {
 		var m indexStep
 		err := scan(&m.builtByOtherSession, &m.tableLocked, &m.table, &m.statement)
 		missing = append(missing, m)
@@ -134,7 +134,7 @@ func pendingDropStatements(
 ) (statements []string, err error) {
 	// As in pendingIndexSteps, indexes.sql itself supplies the index inbox_messages_handled (migration 2).
 	indexes := wantedIndexesSQL(d, indexMigrationFiles[costIndexVersion])
-	err = queryCatalog(ctx, db, d, "drop_indexes", indexes, func(scan func(...any) error) error {
+	err = queryCatalog(ctx, db, d, "list_index_drops", indexes, func(scan func(...any) error) error {
 		var s string
 		var migration int64 // the one that added the index
 		err := scan(&s, &migration)

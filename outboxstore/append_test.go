@@ -62,7 +62,7 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 	}
 
 	t.Run("the insert is retried", func(t *testing.T) {
-		before[statements["find"]] = `DELETE FROM outbox_messages WHERE message_id = 'a'`
+		before[statements["find_duplicates"]] = `DELETE FROM outbox_messages WHERE message_id = 'a'`
 
 		results, err := outbox.AppendOwn(t.Context(),
 			envelope("a", "new"), envelope("b", "new"), envelope("c", "new"), envelope("a", "newer"))
@@ -88,7 +88,7 @@ func TestC1_RowThatVanishesIsAppendedAnew(t *testing.T) {
 
 	t.Run("the retries are limited", func(t *testing.T) {
 		// This row exists at every insert and is missing at every lookup.
-		before[statements["find"]] = `UPDATE outbox_messages SET message_id = 'away' WHERE message_id = 'b'`
+		before[statements["find_duplicates"]] = `UPDATE outbox_messages SET message_id = 'away' WHERE message_id = 'b'`
 		before[statements["append_binary"]] = `UPDATE outbox_messages SET message_id = 'b' WHERE message_id = 'away'`
 
 		_, err := outbox.AppendOwn(t.Context(), envelope("b", "new"))

@@ -153,7 +153,7 @@ func (d *sqlDedup) isTableUnmodified(ctx context.Context, schema string) (bool, 
 	}
 
 	check := tableCheck{expiresAt: time.Now().Add(tableCheckTTL)}
-	err := d.db.Each(ctx, "unmodified", nil, func(scan sqlrun.Scan) error { return scan(&check.unmodified) })
+	err := d.db.Each(ctx, "is_table_unmodified", nil, func(scan sqlrun.Scan) error { return scan(&check.unmodified) })
 	if err != nil {
 		return false, err
 	}
@@ -195,7 +195,7 @@ func (buf *sharedTxBuffer) add(ctx context.Context, envelopes []Envelope) error 
 	hasKey := func(e Envelope) bool { return e.OrderingKey != "" && !isDerivedOrderingKey(e.OrderingKey) }
 	if buf.reservedSeq == 0 && slices.ContainsFunc(envelopes, hasKey) {
 		const numbersToDraw = 1
-		reserveErr = buf.dedup.db.Each(ctx, "reserve", []any{numbersToDraw}, func(scan sqlrun.Scan) error {
+		reserveErr = buf.dedup.db.Each(ctx, "reserve_numbers", []any{numbersToDraw}, func(scan sqlrun.Scan) error {
 			return scan(&buf.reservedSeq)
 		})
 	}
@@ -268,10 +268,10 @@ func (buf *sharedTxBuffer) Flush() error {
 	// message was buffered has a lower number than that message will get, and could overtake it. Every insert draws a
 	// number, even by a trigger or plain SQL, so the last number drawn must still be the reserved one.
 	//
-	// The statement last_number returns the sequence number that this connection drew last.
+	// The statement read_last_number returns the sequence number that this connection drew last.
 	if reservedSeq != 0 {
 		var last int64
-		err := buf.dedup.db.Each(buf.txCtx, "last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) })
+		err := buf.dedup.db.Each(buf.txCtx, "read_last_number", nil, func(scan sqlrun.Scan) error { return scan(&last) })
 		if err != nil {
 			return wrap("append", err)
 		}

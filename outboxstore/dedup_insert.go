@@ -172,7 +172,7 @@ func splitChunks(rows []wireRow) (chunks [][]wireRow) {
 
 // reserveSeqs reserves sequence numbers and assigns them to rows in the caller's order.
 func (d *sqlDedup) reserveSeqs(ctx context.Context, rows []wireRow) error {
-	numbers, err := sqlrun.All(ctx, d.db, "reserve", []any{len(rows)}, sqlrun.Column[int64])
+	numbers, err := sqlrun.All(ctx, d.db, "reserve_numbers", []any{len(rows)}, sqlrun.Column[int64])
 	if err != nil {
 		return err
 	}
@@ -308,7 +308,7 @@ func (b *appendBatch) wireDedupKeys(slots []int) string {
 // findKnownRows calls found with the N and the stored message of each entry of list that matches one. list is a JSON
 // array of [wireDedupKeys].
 func (d *sqlDedup) findKnownRows(ctx context.Context, list string, found func(n int, row knownRow)) error {
-	return d.db.Each(ctx, "find", d.queue.WithName(list), func(scan sqlrun.Scan) error {
+	return d.db.Each(ctx, "find_duplicates", d.queue.WithName(list), func(scan sqlrun.Scan) error {
 		var n int
 		var columns sqlqueue.MessageColumns
 		var row knownRow
@@ -358,15 +358,15 @@ func (d *sqlDedup) compareWithEditOriginals(ctx context.Context, b *appendBatch,
 // repeatedCollisionError returns the error for an append that repeatedly collided with rows that it could not find.
 //
 // One cause is a sequence that has fallen behind the table, as after a move by logical replication. It issues numbers
-// that are in use, so an insert collides with the row of an unrelated message. The statement "behind" checks for that,
-// and table.usesSequence is true if the dialect has that statement.
+// that are in use, so an insert collides with the row of an unrelated message. The statement "is_sequence_behind"
+// checks for that, and table.usesSequence is true if the dialect has that statement.
 func (d *sqlDedup) repeatedCollisionError(ctx context.Context) error {
 	if !d.table.usesSequence {
 		return errCollidingRowsDeleted
 	}
 
 	var behind *bool
-	if err := d.db.Each(ctx, "behind", nil, func(scan sqlrun.Scan) error { return scan(&behind) }); err != nil {
+	if err := d.db.Each(ctx, "is_sequence_behind", nil, func(scan sqlrun.Scan) error { return scan(&behind) }); err != nil {
 		return fmt.Errorf("%w: %w", errCollidingRowsDeleted, err)
 	}
 

@@ -26,23 +26,23 @@ type dedupStatements struct {
 
 // chooseDedupStatements selects the statements that the dialect of db has.
 func chooseDedupStatements(db *sqlrun.Runner, box storage.Box) dedupStatements {
-	// "reserve" draws sequence numbers ahead of an insert. Of the built-in dialects, only those with concurrent
-	// writers have it. A buffer also needs "last_number", which returns the number drawn last, and "unmodified", which
-	// checks that the table is as the migrations created it.
+	// "reserve_numbers" draws sequence numbers ahead of an insert. Of the built-in dialects, only those with concurrent
+	// writers have it. A buffer also needs "read_last_number", which returns the number drawn last, and
+	// "is_table_unmodified", which checks that the table is as the migrations created it.
 	s := dedupStatements{
 		encodeMany:             encodeBinaryInsert,
-		hasConcurrentWriters:   db.Has("reserve"),
-		insertInboxRows:        db.FirstAvailable("ledger"),
-		deleteExpiredInboxRows: db.FirstAvailable("before_find"),
-		canBuffer:              box == storage.Outbox && db.Has("last_number", "reserve", "unmodified"),
+		hasConcurrentWriters:   db.Has("reserve_numbers"),
+		insertInboxRows:        db.FirstAvailable("insert_accepted_inbox_rows"),
+		deleteExpiredInboxRows: db.FirstAvailable("delete_expired_inbox_rows"),
+		canBuffer:              box == storage.Outbox && db.Has("read_last_number", "reserve_numbers", "is_table_unmodified"),
 	}
 
-	if db.Has("append") {
+	if db.Has("append_hex") {
 		s.encodeMany = encodeHexInsert
 	}
 
 	switch {
-	case db.Has("append_one"):
+	case db.Has("append_one_hex"):
 		s.encodeSingle = encodeSingleHexInsert
 	case db.Has("append_one_binary"):
 		s.encodeSingle = encodeSingleBinaryInsert
@@ -83,7 +83,7 @@ func encodeSingleBinaryInsert(q *sqlqueue.Queue, timeout string, rows []wireRow)
 // encodeHexInsert is like encodeBinaryInsert, but puts each payload into the JSON list, in hexadecimal.
 func encodeHexInsert(q *sqlqueue.Queue, timeout string, rows []wireRow) (string, []any, []byte, error) {
 	list, err := encodeHexList(rows)
-	return "append", q.WithName(timeout, list), nil, err
+	return "append_hex", q.WithName(timeout, list), nil, err
 }
 
 // encodeSingleHexInsert is like encodeSingleBinaryInsert, but passes the payload in hexadecimal, as the seventh
@@ -94,7 +94,7 @@ func encodeSingleHexInsert(q *sqlqueue.Queue, timeout string, rows []wireRow) (s
 		timeout, r.Topic, r.ID, r.Tenant, r.Key, r.Ordering, encodeHex(r.payload),
 		r.Metadata, r.Type, r.Source, r.Occurred, r.Due,
 	)
-	return "append_one", withDigest(q, args, r), nil, nil
+	return "append_one_hex", withDigest(q, args, r), nil, nil
 }
 
 // withDigest appends the digest of r to the arguments for a single row, if q is an inbox queue.

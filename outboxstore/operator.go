@@ -34,12 +34,12 @@ func newSQLOperator(table *sqlTable, q *sqlqueue.Queue) sqlOperator {
 	o.pauses = pauses.NewTable(work, storage.Outbox)
 
 	o.eraseSQL = sqlrun.New(work, "outbox_erase.sql")
-	o.mustLockForErase = o.eraseSQL.Has("lock")
+	o.mustLockForErase = o.eraseSQL.Has("lock_rows")
 
-	// On MySQL at Repeatable Read, only the locking read find_latest sees a row's newest version. The other databases
+	// On MySQL at Repeatable Read, only the locking read lock_outbox_state sees a row's newest version. The other databases
 	// use the plain find.
 	o.cancelSQL = sqlrun.New(work, "outbox_cancel.sql")
-	o.findLatest = o.cancelSQL.FirstAvailable("find_latest", "find")
+	o.findLatest = o.cancelSQL.FirstAvailable("lock_outbox_state", "read_outbox_state")
 
 	return o
 }

@@ -60,7 +60,7 @@ type amendment struct {
 	due              time.Time // used unless cancel is set
 }
 
-// op returns the name of the operation and of its SQL statement.
+// op returns the name of the operation.
 func (a amendment) op() string {
 	if a.cancel {
 		return "cancel"
@@ -197,7 +197,7 @@ func (o *sqlOperator) tryAmend(ctx context.Context, a amendment) (inbox.ChangeRe
 			key, metadata *string // the ordering key, or nil; the metadata, or nil unless it may contain a delay
 		)
 
-		statement := "find" // reads the row with this topic and message ID
+		statement := "read_outbox_state" // reads the row with this topic and message ID
 
 		// Twice the row looked changeable but the update missed it. The transaction probably reads an old snapshot,
 		// and would get the same answer again, so read the newest version of the row.
@@ -230,11 +230,14 @@ func (o *sqlOperator) tryAmend(ctx context.Context, a amendment) (inbox.ChangeRe
 }
 
 // updateIfUntried cancels or reschedules row seq, unless a forwarder has claimed it since it was read. The statement
-// "cancel" finishes the row, and "reschedule" sets its due time and metadata. key is the row's ordering key. metadata is
-// its stored metadata if that may contain a delay, and otherwise "".
+// "cancel_untried" finishes the row, and "reschedule_untried" sets its due time and metadata. key is the row's ordering
+// key. metadata is its stored metadata if that may contain a delay, and otherwise "".
 func (o *sqlOperator) updateIfUntried(ctx context.Context, a amendment, seq int64, key, metadata string) (changed bool, err error) {
+	statement := "cancel_untried"
 	args := []any{formatLockTimeout(o.table.limits.lockWait), seq}
 	if !a.cancel {
+		statement = "reschedule_untried"
+
 		// A message from Watermill's delay package repeats its due time in its metadata, so update that too.
 		newMetadata := nilIfEmpty(rescheduleEncodedMetadata(metadata, a.due)) // NULL keeps the old metadata
 		args = append(args, timeutil.DueMicros(a.due), newMetadata, a.keyToRemove(key))
@@ -244,7 +247,7 @@ func (o *sqlOperator) updateIfUntried(ctx context.Context, a amendment, seq int6
 	// uses it to restore the lock timeout.
 	var changedSeq *int64
 	var ignored string
-	if _, err := o.cancelSQL.Row(ctx, a.op(), args, &changedSeq, &ignored); err != nil {
+	if _, err := o.cancelSQL.Row(ctx, statement, args, &changedSeq, &ignored); err != nil {
 		return false, err
 	}
 

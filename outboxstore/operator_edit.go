@@ -65,7 +65,7 @@ func (o *sqlOperator) edit(ctx context.Context, seq int64, change Edit) (Changed
 // escape converts text for a database whose encoding cannot represent it; see [storage.RetryEscaped].
 func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, change Edit, escape func(string) string) (int, error) {
 	// The statement locks the row with an update that changes nothing. It affects no row unless the message is dead.
-	locked, err := o.db.Exec(ctx, "hold_dead_staged", seq)
+	locked, err := o.db.Exec(ctx, "lock_outbox_dead", seq)
 	if err != nil {
 		return 0, err
 	}
@@ -84,8 +84,8 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, change Edit
 	// SaveOriginal inserts the original as a published row, under a numbered variant of its topic. Edit replaces the
 	// payload, the metadata or both.
 	statements := storage.EditStatements{
-		SaveOriginal: "keep_as_was_staged",
-		Edit:         "edit_staged",
+		SaveOriginal: "save_outbox_original",
+		Edit:         "edit_outbox_dead",
 		Exec: func(statement string, args ...any) (int64, error) {
 			return o.db.Exec(ctx, statement, args...)
 		},
@@ -96,13 +96,13 @@ func (o *sqlOperator) editAndRequeue(ctx context.Context, seq int64, change Edit
 
 	if suffixed != "" {
 		// The nil argument keeps the payload.
-		if _, err := o.db.Exec(ctx, "edit_staged", seq, nil, escape(suffixed)); err != nil {
+		if _, err := o.db.Exec(ctx, "edit_outbox_dead", seq, nil, escape(suffixed)); err != nil {
 			return 0, err
 		}
 	}
 
 	// requeue takes a JSON array of sequence numbers. It makes the row pending under a new number, which it returns.
-	requeued, err := sqlrun.All(ctx, o.db, "requeue", []any{fmt.Sprintf("[%d]", seq)}, sqlrun.Column[int64])
+	requeued, err := sqlrun.All(ctx, o.db, "requeue_dead_rows", []any{fmt.Sprintf("[%d]", seq)}, sqlrun.Column[int64])
 	return len(requeued), err
 }
 
@@ -114,10 +114,10 @@ func (o *sqlOperator) suffixedMetadata(ctx context.Context, seq int64, change Ed
 		return "", nil
 	}
 
-	// The statement "list" reads a page of rows. This filter makes the page start at seq, and hold one row.
+	// The statement "list_messages" reads a page of rows. This filter makes the page start at seq, and hold one row.
 	var r sqlqueue.MessageColumns
 	onlyRow := Filter{State: Dead, After: seq - 1, Limit: 1}
-	err := o.db.Each(ctx, "list", onlyRow.listArgs(withoutPayloads), func(scan sqlrun.Scan) error {
+	err := o.db.Each(ctx, "list_messages", onlyRow.listArgs(withoutPayloads), func(scan sqlrun.Scan) error {
 		var skip any // for the columns that describe the row's state
 		return scan(append(r.Dest(), &skip, &skip, &skip, &skip, &skip, &skip, &skip, &skip)...)
 	})

@@ -125,7 +125,7 @@ type erasableRow struct {
 	erased            bool
 }
 
-// scanErasableRow reads a row of the statement "read".
+// scanErasableRow reads a row of the statement "read_rows".
 func scanErasableRow(scan sqlrun.Scan) (r erasableRow, err error) {
 	err = scan(&r.seq, &r.topic, &r.id, &r.tenant, &r.state, &r.isEditOriginal, &r.erased)
 	return r, err
@@ -288,8 +288,8 @@ func (x *eraser) eraseByTenant(ctx context.Context) error {
 
 // candidatesByTenant returns the sequence numbers and message IDs of the tenant's rows, in sequence order.
 //
-// It reads the whole table in chunks, to keep each query short. For each chunk, chunk_end finds the number of the last
-// row, and of_tenant returns the tenant's rows up to that number.
+// It reads the whole table in chunks, to keep each query short. For each chunk, find_chunk_end finds the number of the last
+// row, and list_rows_of_tenant returns the tenant's rows up to that number.
 func (x *eraser) candidatesByTenant(ctx context.Context) ([]erasableRow, error) {
 	scanCandidate := func(scan sqlrun.Scan) (r erasableRow, err error) {
 		err = scan(&r.seq, &r.id)
@@ -305,11 +305,11 @@ func (x *eraser) candidatesByTenant(ctx context.Context) ([]erasableRow, error) 
 		end := int64(math.MaxInt64) // stays unchanged if the table ends within this chunk
 
 		// The second argument is an OFFSET, so the chunk's last row is at its size minus 1.
-		if err := x.queryRow(ctx, "chunk_end", []any{after, eraseScanRows - 1}, &end); err != nil {
+		if err := x.queryRow(ctx, "find_chunk_end", []any{after, eraseScanRows - 1}, &end); err != nil {
 			return nil, err
 		}
 
-		rows, err := sqlrun.Query(ctx, x.operator.eraseSQL, "of_tenant", []any{after, end, x.Tenant}, scanCandidate)
+		rows, err := sqlrun.Query(ctx, x.operator.eraseSQL, "list_rows_of_tenant", []any{after, end, x.Tenant}, scanCandidate)
 		if err != nil {
 			return nil, err
 		}
@@ -385,7 +385,7 @@ func (x *eraser) eraseCandidates(ctx context.Context, candidates []erasableRow) 
 // readCandidates returns the current versions of the selected candidates, and the candidates that are gone. With
 // FinishedOnly, it leaves out the rows of spared messages, and records those messages in x.
 func (x *eraser) readCandidates(ctx context.Context, candidates []erasableRow) (selected, gone []erasableRow, err error) {
-	rows, err := sqlrun.All(ctx, x.operator.eraseSQL, "read", []any{sqlrun.JSON(seqsOf(candidates))}, scanErasableRow)
+	rows, err := sqlrun.All(ctx, x.operator.eraseSQL, "read_rows", []any{sqlrun.JSON(seqsOf(candidates))}, scanErasableRow)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -411,11 +411,11 @@ func (x *eraser) readCandidates(ctx context.Context, candidates []erasableRow) (
 // For those that are still selected, it removes the data, and cancels the unpublished ones. It returns those rows with
 // their earlier state, and the candidates that are gone.
 func (x *eraser) lockAndErase(ctx context.Context, candidates []erasableRow) (erased, gone []erasableRow, err error) {
-	// "lock" locks the candidates' rows until the transaction ends. SQLite has no such statement, because it allows
+	// "lock_rows" locks the candidates' rows until the transaction ends. SQLite has no such statement, because it allows
 	// only one writer at a time.
 	if x.operator.mustLockForErase {
 		timeout := formatLockTimeout(x.operator.table.limits.lockWait)
-		if _, err := x.operator.eraseSQL.Exec(ctx, "lock", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {
+		if _, err := x.operator.eraseSQL.Exec(ctx, "lock_rows", timeout, sqlrun.JSON(seqsOf(candidates))); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -428,8 +428,8 @@ func (x *eraser) lockAndErase(ctx context.Context, candidates []erasableRow) (er
 		return nil, gone, nil
 	}
 
-	// "erase" also ends the rows' leases, so a forwarder that is publishing one of them cannot store another error.
-	if _, err := x.operator.eraseSQL.Exec(ctx, "erase", sqlrun.JSON(seqsOf(erased))); err != nil {
+	// "erase_rows" also ends the rows' leases, so a forwarder that is publishing one of them cannot store another error.
+	if _, err := x.operator.eraseSQL.Exec(ctx, "erase_rows", sqlrun.JSON(seqsOf(erased))); err != nil {
 		return nil, nil, err
 	}
 

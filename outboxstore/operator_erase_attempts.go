@@ -22,12 +22,12 @@ func (x *eraser) eraseAttempts(ctx context.Context) error {
 		return x.eraseAttemptsOfTopic(ctx, x.Topic)
 	}
 
-	// Without a topic, visit each topic that has attempts. attempts_topic returns the first such topic that sorts after
-	// its argument. After the last topic it returns no row, and next stays empty.
+	// Without a topic, visit each topic that has attempts. find_attempts_topic returns the first such topic that sorts
+	// after its argument. After the last topic it returns no row, and next stays empty.
 	topic := ""
 	for {
 		var next string
-		if err := x.queryRow(ctx, "attempts_topic", []any{topic}, &next); err != nil {
+		if err := x.queryRow(ctx, "find_attempts_topic", []any{topic}, &next); err != nil {
 			return err
 		}
 		if next <= topic { // there is no further topic
@@ -50,10 +50,10 @@ func (x *eraser) eraseAttemptsOfTopic(ctx context.Context, topic string) error {
 
 	after := ""
 	for {
-		// attempts_chunk returns the lowest and highest message ID of the topic's next eraseScanRows attempts, of any
+		// find_attempts_chunk returns the lowest and highest message ID of the topic's next eraseScanRows attempts, of any
 		// tenant. It starts with the IDs that sort above after. Both results are NULL if no attempt is left.
 		var first, last *string
-		if err := x.queryRow(ctx, "attempts_chunk", []any{topic, after, eraseScanRows}, &first, &last); err != nil {
+		if err := x.queryRow(ctx, "find_attempts_chunk", []any{topic, after, eraseScanRows}, &first, &last); err != nil {
 			return err
 		}
 		if emptyIfNil(last) <= after { // there is no further chunk

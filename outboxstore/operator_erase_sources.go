@@ -62,14 +62,14 @@ func (x *eraser) candidates(ctx context.Context) ([]erasableRow, error) {
 	return x.candidatesByTenant(ctx)
 }
 
-// addSources adds the candidates that the erasure selects to sources. It runs two statements on all candidates: "read"
-// returns the columns that decide the selection, and "payloads" returns the payloads. An erased row has no payload
+// addSources adds the candidates that the erasure selects to sources. It runs two statements on all candidates: "read_rows"
+// returns the columns that decide the selection, and "read_payloads" returns the payloads. An erased row has no payload
 // left, so it only sets its source's Erased flag.
 func (x *eraser) addSources(ctx context.Context, sources erasure.Sources, candidates []erasableRow) error {
 	list := sqlrun.JSON(seqsOf(candidates))
 	intact := map[int64]erasableRow{} // the selected rows that still have their payloads, by sequence number
 
-	rows, err := sqlrun.All(ctx, x.operator.eraseSQL, "read", []any{list}, scanErasableRow)
+	rows, err := sqlrun.All(ctx, x.operator.eraseSQL, "read_rows", []any{list}, scanErasableRow)
 	if err != nil {
 		return err
 	}
@@ -97,7 +97,7 @@ func (x *eraser) addSources(ctx context.Context, sources erasure.Sources, candid
 		}
 	}
 
-	return x.operator.eraseSQL.Each(ctx, "payloads", []any{list}, func(scan sqlrun.Scan) error {
+	return x.operator.eraseSQL.Each(ctx, "read_payloads", []any{list}, func(scan sqlrun.Scan) error {
 		var seq int64
 		var payload []byte
 		if err := scan(&seq, &payload); err != nil {

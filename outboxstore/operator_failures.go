@@ -76,7 +76,7 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 		var groups fingerprint.Groups
 
 		args := []any{filter.Topic, errorPart, filter.Age.Microseconds(), maxRows}
-		err := o.db.Each(ctx, "refused", args, func(scan sqlrun.Scan) error {
+		err := o.db.Each(ctx, "list_publish_errors", args, func(scan sqlrun.Scan) error {
 			var f fingerprint.Failure
 			var text *string
 			var since storage.Time
@@ -86,8 +86,8 @@ func (o *sqlOperator) failureGroups(ctx context.Context, filter Filter) (found i
 			f.First = since.UTC()
 			f.Last = since.UTC()
 
-			// The statement "refused" returns the dead and retrying rows with their last errors. It adds up to three
-			// rows without an error text, which are flags instead of failures:
+			// The statement "list_publish_errors" returns the dead and retrying rows with their last errors. It adds up
+			// to three rows without an error text, which are flags instead of failures:
 			//
 			//   - A row with the sequence number 1 means that some unfinished row has been claimed.
 			//   - A dead row means that the statement has examined maxRows dead rows, so there may be more.

@@ -50,10 +50,10 @@ func (o *sqlOperator) find(ctx context.Context, l Lookup) (found []inbox.Finding
 // to look up rows by message ID.
 func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Finding, err error) {
 	// In these names, "staged" means an outbox row in any state.
-	statement := "find_staged"
+	statement := "find_outbox_rows_by_id"
 	args := []any{l.MessageID}
 	if l.MessageID == "" {
-		statement = "find_staged_key"
+		statement = "find_outbox_row_by_key"
 		args = []any{l.Tenant, l.IdempotencyKey}
 	}
 
@@ -77,8 +77,9 @@ func (o *sqlOperator) findRows(ctx context.Context, l Lookup) (found []inbox.Fin
 	return found, nil
 }
 
-// scanFinding reads a row of find_staged or find_staged_key, which return the same columns. The last five are the row's
-// due time, its finish time, the expiry of its lease, the database's current time, and whether the row is erased.
+// scanFinding reads a row of find_outbox_rows_by_id or find_outbox_row_by_key, which return the same columns. The last
+// five are the row's due time, its finish time, the expiry of its lease, the database's current time, and whether the
+// row is erased.
 func scanFinding(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, finished, until, now storage.Time

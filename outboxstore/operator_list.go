@@ -147,7 +147,7 @@ func (o *sqlOperator) clockFor(ctx context.Context, filter Filter) (time.Time, e
 	}
 
 	var nowMicros int64
-	if _, err := o.db.RowInReadTx(ctx, "clock", nil, &nowMicros); err != nil {
+	if _, err := o.db.RowInReadTx(ctx, "read_clock", nil, &nowMicros); err != nil {
 		return time.Time{}, err
 	}
 
@@ -184,10 +184,10 @@ const (
 	withoutPayloads = false
 )
 
-// page runs the statement "list" in a separate transaction, and returns up to f.Limit rows in sequence order. It
+// page runs the statement "list_messages" in a separate transaction, and returns up to f.Limit rows in sequence order. It
 // ignores f.Group. f.Limit must be set; see [Filter.setDefaultsAndValidate].
 func (o *sqlOperator) page(ctx context.Context, f Filter, readPayloads bool) (found []Row, err error) {
-	return sqlrun.AllInNewTx(ctx, o.db, "list", f.listArgs(readPayloads), o.scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
+	return sqlrun.AllInNewTx(ctx, o.db, "list_messages", f.listArgs(readPayloads), o.scanRow, uow.At(sql.LevelReadCommitted), uow.ReadOnly())
 }
 
 // scanRow reads a row of the list statement: the [sqlqueue.MessageColumns], followed by eight columns about the row's state.

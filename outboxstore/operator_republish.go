@@ -62,7 +62,7 @@ func (o *sqlOperator) republishPage(ctx context.Context, seqs []int64) (changed 
 		return 0, nil
 	}
 
-	// "unpublish" makes the rows pending and due now, and resets their attempts and rejections.
-	_, err = o.cancelSQL.Exec(ctx, "unpublish", sqlrun.JSON(published))
+	// "republish_rows" makes the rows pending and due now, and resets their attempts and rejections.
+	_, err = o.cancelSQL.Exec(ctx, "republish_rows", sqlrun.JSON(published))
 	return len(published), err
 }

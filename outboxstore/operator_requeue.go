@@ -32,11 +32,11 @@ func (s *Store) Requeue(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
-	return s.operator.makeDue(ctx, "requeue", seqs)
+	return s.operator.makeDue(ctx, "requeue_dead_rows", seqs)
 }
 
-// makeDue runs "requeue" or "hasten", which both make rows due, with [sqlOperator.runInPages]. If rows have changed, it
-// wakes the forwarders. It does so even after an error, because the earlier pages have committed.
+// makeDue runs "requeue_dead_rows" or "make_due_now", which both make rows due, with [sqlOperator.runInPages]. If rows
+// have changed, it wakes the forwarders. It does so even after an error, because the earlier pages have committed.
 func (o *sqlOperator) makeDue(ctx context.Context, statement string, seqs []int64) (Changed, error) {
 	changed, err := o.runInPages(ctx, statement, seqs)
 	if changed.Changed > 0 {
@@ -57,7 +57,7 @@ func (s *Store) Discard(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
-	return s.operator.runInPages(ctx, "discard", seqs)
+	return s.operator.runInPages(ctx, "discard_dead_rows", seqs)
 }
 
 // DiscardAll deletes one page of the dead rows that match filter. To delete all of them, call it
@@ -73,7 +73,7 @@ func (s *Store) RetryNow(ctx context.Context, seqs ...int64) (Changed, error) {
 	if err := s.Validate(); err != nil {
 		return Changed{}, err
 	}
-	return s.operator.makeDue(ctx, "hasten", seqs)
+	return s.operator.makeDue(ctx, "make_due_now", seqs)
 }
 
 // runInPages runs a statement on the given rows, in one separate transaction per page of [MaxPage] rows. It ignores a

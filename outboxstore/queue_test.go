@@ -62,13 +62,13 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 		ownKeys := mainQueue.ReplaceAllString(stored["claim_due_keys"], "$1$2")
 		stored["claim_due_keys"] = strings.ReplaceAll(ownKeys, "q.name", "$11")
 		for _, name := range []string{
-			"reserve",
-			"before_claim",
+			"reserve_numbers",
+			"use_indexes_to_claim",
 			"claim_bounded",
 			"claim_marked",
 			"claim_due_keys",
-			"release",
-			"renew",
+			"release_claims",
+			"renew_claims",
 		} {
 			stored[name] = picked.Replace(expired.ReplaceAllString(stored[name], ""))
 			stored[name] = queueOnly.ReplaceAllString(stored[name], "")
@@ -84,7 +84,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 			plain = strings.ReplaceAll(plain, "$13", "$11") // the mark
 			storedWords := strings.Fields(emptyPart.ReplaceAllString(plain, "$1)"))
 
-			if name == "renew" && d.Name != dialect.SQLite.Name {
+			if name == "renew_claims" && d.Name != dialect.SQLite.Name {
 				outboxWords = capturedParts(renewal, outboxWords)
 				storedWords = capturedParts(renewal, storedWords)
 				require.Len(t, outboxWords, 3, d.Name)

@@ -17,7 +17,7 @@ import (
 // sqlRetention deletes the outbox's expired rows and history.
 type sqlRetention struct {
 	db       *sqlrun.Runner
-	purgeSQL *sqlrun.Runner // runs delete_outbox and oldest_outbox, which are in purge.sql
+	purgeSQL *sqlrun.Runner // runs purge_outbox_rows and find_oldest_outbox_row, which are in purge.sql
 	history  *activity.History
 	series   purge.Series // where the previous call of Purge ended
 
@@ -119,13 +119,13 @@ func (r *sqlRetention) purgeKinds(policy PurgePolicy) (kinds []purge.Kind) {
 
 		// c.Delete supplies the time of the position c.From itself, so only the row number is passed here.
 		deleteChunk := func(ctx context.Context, c *purge.Chunk) (int64, error) {
-			return c.Delete(ctx, r.purgeSQL, "delete_outbox", c.From.Seq, state)
+			return c.Delete(ctx, r.purgeSQL, "purge_outbox_rows", c.From.Seq, state)
 		}
 
 		kinds = append(kinds, purge.Kind{
 			Name:            state,
 			Retention:       kind.age,
-			OldestStatement: "oldest_outbox",
+			OldestStatement: "find_oldest_outbox_row",
 			Args:            []any{state},
 			Delete:          purge.InNewTx(r.purgeSQL, deleteChunk),
 		})

@@ -20,10 +20,10 @@ type sqlTable struct {
 	usesSequence bool // on PostgreSQL; see [sqlTable.staleSequenceError]
 }
 
-// newSQLTable describes the table of box. Only a dialect with a sequence has the statement "behind", which reports
-// whether the sequence is behind the table's rows.
+// newSQLTable describes the table of box. Only a dialect with a sequence has the statement "is_sequence_behind", which
+// reports whether the sequence is behind the table's rows.
 func newSQLTable(db *sqlrun.Runner, box storage.Box, limits limits) sqlTable {
-	return sqlTable{db: db, box: box, limits: limits, usesSequence: db.Has("behind")}
+	return sqlTable{db: db, box: box, limits: limits, usesSequence: db.Has("is_sequence_behind")}
 }
 
 // validate returns the table's configuration errors. An invalid unit of work is reported alone, because it has no

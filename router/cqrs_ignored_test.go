@@ -318,7 +318,7 @@ func TestB7_CQRSIgnoresAReplayDespiteADeadLetterTopic(t *testing.T) {
 func TestB7_CQRSIgnoresAnUnfinishedReplay(t *testing.T) {
 	for name, deliver := range map[string]func(*refunds){
 		"after its lease has expired": func(s *refunds) {
-			s.replayAndUpdate("rejections = 1, last_error = 'the lease has expired'") // as the statement back_off does
+			s.replayAndUpdate("rejections = 1, last_error = 'the lease has expired'") // as the statement back_off_expired_leases does
 		},
 		"as a copy from the broker": func(s *refunds) {
 			s.replayAndUpdate(fmt.Sprint("due_at = ", time.Now().Add(time.Hour).UnixMicro()))

@@ -114,7 +114,7 @@ func (a internalAPI) Unguarded(ctx context.Context) (unguarded bool, err error) 
 // unguardedQuery returns true if the session lacks the variable that package mysqluow sets on its connections.
 const unguardedQuery = `SELECT @mysqluow_guards IS NULL`
 
-// mysqlWarnings returns the warnings about MySQL settings that the dialect's "warnings" query cannot read: those of
+// mysqlWarnings returns the warnings about MySQL settings that the dialect's "list_warnings" query cannot read: those of
 // the driver, and variables that only some servers have. ctx must carry a transaction of w, so that all queries use
 // the same session.
 func (w *UnitOfWork) mysqlWarnings(ctx context.Context) (found []health.Warning, err error) {

@@ -74,7 +74,7 @@ func (a internalAPI) Warnings(ctx context.Context) (found []health.Warning, err 
 			return nil
 		}
 
-		// The dialect's statement "warnings" returns one row for each risky setting of the server.
+		// The dialect's statement "list_warnings" returns one row for each risky setting of the server.
 		if err := forEachRow(ctx, conn, a.work.warningsQuery, collect); err != nil {
 			return err
 		}

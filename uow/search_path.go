@@ -192,7 +192,7 @@ func (t *tableResolver) resolve(ctx context.Context, conn Conn, path string) (*t
 }
 
 // querySchemas returns the quoted schema of each of the library's tables, by quoted table name. The dialect's
-// statement "tables" returns a row with the name and the schema for each.
+// statement "list_tables" returns a row with the name and the schema for each.
 func (t *tableResolver) querySchemas(ctx context.Context, conn Conn) (schemas map[string]string, err error) {
 	schemas = map[string]string{}
 	err = forEachRow(ctx, conn, t.schemasQuery, func(rows Rows) error {

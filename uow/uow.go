@@ -73,17 +73,17 @@ func New(b Beginner, d dialect.Dialect) *UnitOfWork {
 // ignores the errors. A missing statement is stored as "", and the code that would run it is skipped.
 func (w *UnitOfWork) loadQueries() {
 	database, _ := w.dialect.Queries("database.sql") // the stores report a dialect that does not load
-	w.warningsQuery = database["warnings"]
-	w.sequencesQuery = database["sequence_warnings"]
-	w.rowSecurityQuery = database["row_security"]
+	w.warningsQuery = database["list_warnings"]
+	w.sequencesQuery = database["list_sequence_warnings"]
+	w.rowSecurityQuery = database["list_row_security_tables"]
 
 	inbox, _ := w.dialect.Queries("inbox.sql")
-	w.isolationQuery = inbox["isolation"]
+	w.isolationQuery = inbox["read_isolation_level"]
 
 	// The table resolver protects the stores from a change of search_path. It is needed only if the configured table
 	// names have no schema.
 	if w.dialect.Names().Schema == "" {
-		w.tables.schemasQuery = database["tables"]
+		w.tables.schemasQuery = database["list_tables"]
 	}
 }
 

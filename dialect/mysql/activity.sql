@@ -1,7 +1,7 @@
 -- Statements for the message counts that the console shows, for MySQL and MariaDB. The PostgreSQL
 -- file documents their arguments and results.
 
--- name: add
+-- name: add_counts
 INSERT INTO inbox_schema_activity (box, minutes, minute_at, name, processed, failed, dead, active_at)
 SELECT g.in_box, p.span, ({now} - g.age) DIV (60000000 * p.span) * 60000000 * p.span, g.of_name,
        g.add_processed, g.add_failed, g.add_dead, {now} - g.age
@@ -12,7 +12,7 @@ ORDER BY 1, 2, 3, 4
 ON DUPLICATE KEY UPDATE processed = processed + VALUES(processed), failed = failed + VALUES(failed), dead = dead + VALUES(dead),
     active_at = GREATEST(active_at, VALUES(active_at));
 
--- name: read
+-- name: read_counts
 SELECT name, {now} DIV (60000000 * minutes) - minute_at DIV (60000000 * minutes), processed, failed, dead, NULL
 FROM inbox_schema_activity WHERE box = $1 AND minutes = $2 AND minute_at > {now} - CAST($2 * $3 AS SIGNED) * 60000000
 UNION ALL

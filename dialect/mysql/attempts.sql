@@ -25,18 +25,18 @@ DELETE a FROM {gone}
 -- name: lock_leased
 SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE SKIP LOCKED;
 
--- name: record
+-- name: insert_inbox_attempt
 {insert} VALUES ('inbox', $1, $2, {now}, $3, $4, $5);
 SELECT name, message_id FROM inbox_schema_attempts FORCE INDEX (PRIMARY)
 WHERE box = 'inbox' AND name = $1 AND message_id = $2 LIMIT 1 OFFSET $6;
 
--- name: record_rejections
+-- name: insert_outbox_attempts
 {insert} SELECT 'outbox', o.topic, o.message_id, {now}, o.rejections, o.tenant_id, o.last_error FROM {seqs $1} {row outbox_messages};
 SELECT a.name, a.message_id FROM {seqs $1} {row outbox_messages}
 STRAIGHT_JOIN inbox_schema_attempts AS a FORCE INDEX (PRIMARY) ON a.box = 'outbox' AND a.name = o.topic AND a.message_id = o.message_id
 GROUP BY a.name, a.message_id HAVING COUNT(*) > $2;
 
--- name: trim
+-- name: trim_attempts
 {whole} SELECT {collect} FROM (
     SELECT e.name, e.message_id, e.failed_at, ROW_NUMBER() OVER (PARTITION BY g.place ORDER BY e.failed_at DESC) AS n
     FROM JSON_TABLE($2, '$[*]' COLUMNS (place FOR ORDINALITY, name VARBINARY(255) PATH '$.name', id VARBINARY(255) PATH '$.id')) AS g
@@ -44,6 +44,6 @@ GROUP BY a.name, a.message_id HAVING COUNT(*) > $2;
 WHERE a.n > $3;
 {delete_gone};
 
--- name: read
+-- name: list_attempts
 SELECT attempt, failed_at, error_text FROM inbox_schema_attempts FORCE INDEX (PRIMARY)
 WHERE box = $1 AND name = $2 AND message_id = $3 ORDER BY failed_at DESC LIMIT $4;

@@ -38,5 +38,5 @@ inbox_stored AS o FORCE INDEX (inbox_stored_due) WHERE o.consumer = k.consumer A
 {unclaimed_rows inbox_stored_failed} AND o.last_error >= a.nothing
 
 -- No index has only the rows with an ordering key by due time, so this may read a row without a key.
--- name: first_keyed
+-- name: has_due_keyed_row
 SELECT due_at <= {now} FROM inbox_stored FORCE INDEX (inbox_stored_time) WHERE consumer = $1 AND state = 'accepted' ORDER BY due_at LIMIT 1;

@@ -13,7 +13,7 @@
 -- rows that reserve their idempotency keys, so that two transactions with the same messages cannot
 -- deadlock. If another transaction commits one of the rows in between, the library runs the
 -- statement again, which then skips the duplicate.
--- name: begin_batch
+-- name: insert_inbox_rows
 {whole} SELECT JSON_ARRAYAGG(JSON_OBJECT('id', CONVERT(g.id USING utf8mb4), 'tenant', CONVERT(g.tenant USING utf8mb4), 'key', CONVERT(g.k USING utf8mb4),
                                          'digest', g.digest)) INTO @inbox_new
 FROM {new_rows $3}
@@ -33,11 +33,11 @@ SELECT JSON_ARRAY(CONVERT(g.id USING utf8mb4)), '' FROM {new_rows @inbox_new};
 JSON_TABLE({1}, '$[*]' COLUMNS (id VARBINARY(255) PATH '$.id', tenant VARBINARY(255) PATH '$.tenant', k VARBINARY(255) PATH '$.key',
     digest BIGINT PATH '$.digest')) AS g
 
--- For each message that begin_batch skipped, returns n and the result of find_first. A message
+-- For each message that insert_inbox_rows skipped, returns n and the result of find_inbox_row. A message
 -- whose row no longer exists is omitted.
 --
 -- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
--- name: find_batch_first
+-- name: find_inbox_rows
 SELECT STRAIGHT_JOIN g.n, m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest
 FROM {ids $2}
 LEFT JOIN inbox_messages AS by_id FORCE INDEX (PRIMARY) ON by_id.consumer = $1 AND by_id.message_id = g.id

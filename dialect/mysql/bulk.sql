@@ -17,13 +17,13 @@ JSON_TABLE({1}, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', keyed TINYINT PATH '$.k
 (o.state <> 'leased' OR o.lease_until < {now})
 
 -- The first step omits running messages, because their handlers may have locked the rows.
--- name: lock_records
+-- name: lock_stored_rows
 {whole} SELECT JSON_ARRAYAGG(o.seq) INTO @inbox_idle FROM {seqs $1} {row inbox_stored} WHERE {not_running};
 SELECT o.seq, o.consumer, o.message_id, o.state, o.tenant_id, COALESCE(o.idempotency_key, ''), o.metadata, o.last_error, o.rejections,
        COALESCE(o.digest, 0)
 FROM {seqs @inbox_idle} {row inbox_stored} WHERE {not_running} {lock o};
 
--- name: find_records
+-- name: read_inbox_states_of_stored
 SELECT o.seq, {taken {consumer}, o.message_id},
        IF(g.keyed, (SELECT m.state FROM inbox_messages AS k FORCE INDEX (PRIMARY)
                     STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = k.owner
@@ -31,8 +31,8 @@ SELECT o.seq, {taken {consumer}, o.message_id},
        {copy_in {other_queue o.consumer}} IS NOT NULL
 FROM {records $1};
 
--- The rows are inserted in the same order as in begin_batch, to avoid deadlocks.
--- name: begin_records
+-- The rows are inserted in the same order as in insert_inbox_rows, to avoid deadlocks.
+-- name: insert_inbox_rows_of_stored
 {whole} SELECT JSON_ARRAYAGG(JSON_OBJECT('seq', o.seq, 'keyed', g.keyed)) INTO @inbox_new FROM {records $1}
 WHERE {taken {consumer}, o.message_id} IS NULL AND (NOT g.keyed OR {taken {consumer}, {key_of o}} IS NULL);
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner)
@@ -45,11 +45,11 @@ ORDER BY x.state = 'k', x.consumer, x.id
 ON DUPLICATE REPEAT;
 SELECT {consumer}, o.message_id FROM {records @inbox_new};
 
--- name: unstage_records
+-- name: delete_inbox_rows_of_stored
 DELETE m, k FROM {records $1}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = {consumer} AND m.message_id = o.message_id {with_key};
 
--- name: bury_records
+-- name: mark_stored_rows_dead
 UPDATE JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', metadata LONGTEXT CHARACTER SET utf8mb4 PATH '$.metadata')) AS g {row inbox_stored}
 SET o.consumer = {consumer}, o.state = 'dead', o.metadata = COALESCE(g.metadata, o.metadata), o.last_error = IF(LENGTH(o.last_error) > 0, o.last_error, $2),
     o.must_run = TRUE, o.due_at = {now}, o.finished_at = {now}, o.lane = NULL, {unleased},
@@ -57,7 +57,7 @@ SET o.consumer = {consumer}, o.state = 'dead', o.metadata = COALESCE(g.metadata,
 
 -- The first two steps take the lock of the part alone for each message from a broker. See superseded
 -- in dead.sql for the last condition on an accepted message.
--- name: requeue_records
+-- name: replay_stored_rows
 INSERT INTO inbox_messages (consumer, message_id)
 SELECT x.queue, x.id FROM (SELECT {retry_queue o.consumer} AS queue, o.message_id AS id FROM {records $1} WHERE g.broker {ranged NULL, NULL}) AS x
 ORDER BY x.queue, x.id
@@ -79,5 +79,5 @@ SELECT seq, consumer FROM inbox_stored FORCE INDEX (PRIMARY) WHERE {numbered};
 -- part: copy_in
 (SELECT 1 FROM inbox_stored AS s FORCE INDEX (inbox_stored_id) WHERE s.message_id = o.message_id AND s.consumer = {1} LIMIT 1)
 
--- name: forget_records
+-- name: delete_failure_counts_of_stored
 DELETE f FROM {records $1} STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = {consumer} AND f.message_id = o.message_id;

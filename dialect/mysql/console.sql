@@ -45,7 +45,7 @@ LEFT JOIN inbox_stored AS s FORCE INDEX (PRIMARY) ON s.seq = k.stop
 -- part: since
 NULLIF(LEAST(COALESCE({1}, {now} + 1), COALESCE(keyed.since, {now} + 1), {now} + 1), {now} + 1)
 
--- name: inbox_overview
+-- name: count_inbox_unfinished
 {whole} {select_deep} k.consumer,
        {at_most {free 'accepted'} AND o.due_at <= k.now} + COALESCE(keyed.due, 0),
        COALESCE((SELECT 1001 FROM {later} LIMIT 1000, 1), (SELECT COUNT(*) FROM {later})) + COALESCE(keyed.later, 0),
@@ -63,7 +63,7 @@ LEFT JOIN (
 -- part: keyed_of_outbox
 (SELECT state, seq, due_at FROM outbox_messages FORCE INDEX (outbox_messages_due) WHERE ordering_key >= '' AND state = {1})
 
--- name: outbox_overview
+-- name: count_outbox_unfinished
 SELECT free.n + COALESCE(keyed.due, 0), later.n + COALESCE(keyed.later, 0), leased.n + COALESCE(keyed.leased, 0), {since (SELECT due_at FROM outbox_messages FORCE INDEX (outbox_messages_time) WHERE state = 'pending' ORDER BY due_at LIMIT 1)}, COALESCE(keyed.due + keyed.later, 0) >= $1
 FROM (SELECT COUNT(*) AS n, MIN(due_at) AS since FROM (
           SELECT due_at FROM outbox_messages FORCE INDEX (outbox_messages_due)
@@ -77,7 +77,7 @@ JOIN (SELECT SUM(state = 'pending' AND due_at <= {now}) AS due, SUM(state = 'pen
              MIN(IF(state = 'pending', due_at, NULL)) AS since
       FROM ({keyed_of_outbox 'pending' LIMIT $1} UNION ALL {keyed_of_outbox 'leased' LIMIT $1}) AS c) AS keyed;
 
--- name: inbox_delayed
+-- name: count_inbox_delayed
 {whole} {select_deep} consumer, COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)),
        COUNT(IF(rejections > 0 AND NOT ({is_retry_queue c.consumer}) AND (SELECT 1 FROM inbox_failures AS f FORCE INDEX (PRIMARY)
                                     WHERE f.consumer = c.consumer AND f.message_id = c.message_id) IS NULL, 1, NULL)) FROM (
@@ -90,7 +90,7 @@ JOIN (SELECT SUM(state = 'pending' AND due_at <= {now}) AS due, SUM(state = 'pen
     FROM (SELECT k.*, (SELECT o.seq FROM {keyed 'accepted'} LIMIT $1, 1) AS stop FROM {queues}) AS k {first_keyed 'accepted'} AND o.due_at > k.now
 ) AS c GROUP BY consumer;
 
--- name: outbox_delayed
+-- name: count_outbox_delayed
 SELECT '', COUNT(IF(rejections = 0, 1, NULL)), COUNT(IF(rejections > 0, 1, NULL)), 0 FROM (
     (SELECT due_at, rejections FROM outbox_messages FORCE INDEX (outbox_messages_due)
      WHERE state = 'pending' AND ordering_key IS NULL AND due_at > {now} LIMIT $1)
@@ -127,7 +127,7 @@ WHERE (e.ended OR (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE
 -- part: latest
 FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at DESC, seq DESC) AS place FROM ({1} ORDER BY at DESC, seq DESC LIMIT $8) AS l) AS g
 
--- name: inbox_finished
+-- name: list_inbox_finished
 SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, NULL, o.erased_at IS NOT NULL, COALESCE(o.tenant_id, '')
 {latest {finished_before inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = $1 AND stripped = false}
     UNION ALL {finished_before inbox_stored FORCE INDEX (inbox_stored_finished) WHERE $1 = 'processed' AND state = 'canceled' AND stripped = false}}
@@ -135,7 +135,7 @@ SELECT g.seq, COALESCE(o.consumer, ''), {shown}, g.at, NULL, o.erased_at IS NOT 
     (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id) AND {same_message o}) IS NULL))
 ORDER BY g.at DESC, g.seq DESC;
 
--- name: outbox_finished
+-- name: list_outbox_finished
 SELECT g.seq, '', {shown}, g.at, NULL, o.erased_at IS NOT NULL, COALESCE(o.tenant_id, '')
 {latest {finished_before outbox_messages FORCE INDEX (outbox_messages_finished) WHERE state = $1}
     UNION ALL {finished_before outbox_messages FORCE INDEX (outbox_messages_finished) WHERE $1 = 'forwarded' AND state = 'canceled'}}
@@ -163,7 +163,7 @@ FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at, seq) AS place FROM (SELECT
 -- Lists unfinished stored messages, earliest due time first. See postgres/console.sql for the
 -- arguments and columns. To limit each queue to $8 rows, it looks up the row at offset $8 and selects
 -- the rows that sort before it.
--- name: inbox_open
+-- name: list_inbox_unfinished
 {whole} WITH found AS (
     SELECT o.seq, o.due_at
     FROM (SELECT k.*, (SELECT o.seq FROM {by_time $1} AND {wanted} LIMIT $8, 1) AS stop FROM {wanted_queues}) AS k
@@ -183,7 +183,7 @@ ORDER BY g.at, g.seq;
 (o.due_at > $6 OR o.due_at = $6 AND o.seq > $7)
          AND o.due_at > IF($5, {now}, -9223372036854775807) AND o.due_at <= IF($5 OR $1 = 'leased', 9223372036854775807, {now})
 
--- name: outbox_open
+-- name: list_outbox_unfinished
 WITH found AS (
     SELECT o.seq, o.due_at FROM outbox_messages AS o FORCE INDEX (outbox_messages_time)
     WHERE o.state = $1 AND {wanted_of_outbox} ORDER BY o.due_at, o.seq LIMIT $8
@@ -198,7 +198,7 @@ SELECT consumer, message_id, at, ROW_NUMBER() OVER (ORDER BY at DESC, consumer D
 -- Lists the failure records of unprocessed messages, latest failure first. See postgres/console.sql
 -- for the arguments and columns. The index on last_failed_at also covers the sort by consumer and
 -- message ID, because InnoDB appends the primary key to every secondary index.
--- name: inbox_failed
+-- name: list_inbox_failing
 SELECT COALESCE(o.seq, r.seq, 0), g.consumer, COALESCE(f.topic, ''), g.message_id, IF(e.ended, '', 'failing'), COALESCE(f.attempts, 0), COALESCE(f.last_error, ''),
        g.at, COALESCE(o.due_at, r.due_at), false, COALESCE(o.tenant_id, r.tenant_id, '')
 FROM ({numbered_by_name} FROM (
@@ -215,7 +215,7 @@ WHERE e.ended OR (LENGTH($1) = 0 OR f.consumer = $1) AND (LENGTH($2) = 0 OR f.to
         WHERE x.consumer = {retry_queue f.consumer} AND x.message_id = f.message_id AND NOT ({same_message x}) LIMIT 1) IS NULL) <=> 'p')
 ORDER BY g.at DESC, g.consumer DESC, g.message_id DESC;
 
--- name: inbox_handled
+-- name: list_inbox_processed
 SELECT 0, g.consumer, '', g.message_id, IF(e.ended, '', IF(o.state = 'canceled' OR r.state = 'canceled', 'canceled', 'handled')), 0, '',
        g.at, NULL, COALESCE(o.erased_at, r.erased_at) IS NOT NULL, g.tenant_id
 FROM ({numbered_by_name}, tenant_id FROM (
@@ -228,23 +228,23 @@ LEFT JOIN inbox_stored AS r FORCE INDEX (inbox_stored_id) ON r.consumer = {retry
 WHERE e.ended OR LENGTH($1) = 0 OR g.consumer = $1
 ORDER BY g.at DESC, g.consumer DESC, g.message_id DESC;
 
--- The columns of inbox_row and outbox_row after the consumer. {1} is the finish time.
+-- The columns of read_inbox_message and read_outbox_message after the consumer. {1} is the finish time.
 -- part: detail
 {shown}, o.due_at, o.lease_until, o.erased_at IS NOT NULL,
        o.tenant_id, COALESCE(o.idempotency_key, ''), COALESCE(o.ordering_key, ''), COALESCE(o.content_type, ''), COALESCE(o.source, ''),
        COALESCE(o.lease_owner, ''), o.metadata, o.occurred_at, {1}, LENGTH(o.payload), CASE WHEN $2 THEN o.payload END
 
--- name: inbox_row
+-- name: read_inbox_message
 SELECT o.seq, o.consumer, {detail IF(o.stripped, NULL, o.finished_at)} FROM inbox_stored AS o WHERE o.seq = $1;
 
--- name: outbox_row
+-- name: read_outbox_message
 SELECT o.seq, '', {detail o.finished_at} FROM outbox_messages AS o WHERE o.seq = $1;
 
 -- Returns the highest sequence number in inbox_stored, or 0 if the table is empty.
--- name: inbox_last
+-- name: read_inbox_last_number
 SELECT COALESCE(MAX(seq), 0) FROM inbox_stored;
 
--- name: outbox_last
+-- name: read_outbox_last_number
 SELECT COALESCE(MAX(seq), 0) FROM outbox_messages;
 
 -- part: preview_fits
@@ -254,15 +254,15 @@ SELECT COALESCE(MAX(seq), 0) FROM outbox_messages;
 o.topic, o.message_id, LENGTH(o.payload), {preview_fits},
        CASE WHEN {preview_fits} THEN LEFT(o.payload, $2) END, CASE WHEN $4 AND {preview_fits} THEN o.metadata ELSE '' END
 
--- name: inbox_previews
+-- name: read_inbox_previews
 SELECT o.seq, o.consumer, {preview}
 FROM {seqs $1} {row inbox_stored};
 
--- name: outbox_previews
+-- name: read_outbox_previews
 SELECT o.seq, '', {preview}
 FROM {seqs $1} {row outbox_messages};
 
 -- Returns the first topic of the outbox that does not sort before $1.
--- name: outbox_next_topic
+-- name: find_next_outbox_topic
 SELECT SUBSTRING_INDEX(SUBSTRING(identity, 2), x'00', 1) FROM outbox_messages_ids
 WHERE identity >= CAST(CONCAT('i', $1) AS BINARY) AND identity < 'j' ORDER BY identity LIMIT 1;

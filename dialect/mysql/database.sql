@@ -2,7 +2,7 @@
 
 -- Returns the server's version text, by which the library recognizes unsupported engines. Those
 -- engines must be able to run this statement.
--- name: server_version
+-- name: read_server_version
 SELECT VERSION();
 
 -- Checks for known configuration problems. Returns one row for each setting that can lose or delay
@@ -10,7 +10,7 @@ SELECT VERSION();
 -- startup and rejects the check "durability". `watermill-inbox check` prints them.
 --
 -- On MariaDB, innodb_flush_log_at_trx_commit can also be 3, which is durable.
--- name: warnings
+-- name: list_warnings
 SELECT 'durability',
        'innodb_flush_log_at_trx_commit is not 1: a crash can lose the committed work of messages that were already acked',
        'run: SET GLOBAL innodb_flush_log_at_trx_commit = 1, and add the setting to the server''s configuration'
@@ -33,7 +33,7 @@ FROM DUAL WHERE @@max_allowed_packet < 9 * 1048576;
 
 -- Reports a sequence that is behind the highest seq value in its table. The columns are those of
 -- warnings. It is a separate statement, because it fails for a user who cannot read both tables.
--- name: sequence_warnings
+-- name: list_sequence_warnings
 SELECT 'sequence',
        'the sequence of outbox_messages is behind the highest seq in the table, so inserting new messages can fail',
        CONCAT('run: INSERT INTO outbox_messages_numbers (id) VALUES (', o.n, ')')

@@ -26,7 +26,7 @@ inbox_stored
 --
 -- Handler transactions never write inbox_failures, so this statement waits only briefly, for
 -- another update of the same failure record.
--- name: fail
+-- name: increment_failure_count
 INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, must_run)
 VALUES ($1, $2, $3, GREATEST(1, $5), $4, $6)
 ON DUPLICATE KEY UPDATE topic = $3, attempts = attempts + $5, last_error = $4, last_failed_at = {now}, must_run = must_run OR $6;
@@ -34,37 +34,37 @@ SELECT attempts FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
 -- Decrements a message's failure count. The library may count a delivery as failed before the
 -- handler runs, so that a crash counts as an attempt. This statement takes that back if the
--- delivery should not count. It changes nothing if the count is 1 (see uncount_last).
+-- delivery should not count. It changes nothing if the count is 1 (see delete_failure_count_of_one).
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: uncount
+-- name: decrement_failure_count
 UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = $1 AND message_id = $2 AND attempts > 1;
 
 -- Deletes a message's failure record if its failure count is 1. This takes back a failure that was
 -- counted before the handler ran, in case of a crash, when the delivery ended without failing.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: uncount_last
+-- name: delete_failure_count_of_one
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2 AND attempts = 1;
 
 -- Returns a message's number of failed deliveries, or no row if it has no failure record. It can
 -- run in a handler's transaction, so it must not lock the record.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: failure_count
+-- name: read_failure_count
 SELECT attempts FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
 -- Returns had_success, which only an earlier release sets, or no row if the message has no failure record.
 -- It locks the record.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: had_success
+-- name: read_had_success
 SELECT had_success FROM inbox_failures WHERE consumer = $1 AND message_id = $2 FOR UPDATE;
 
 -- Deletes a message's failure record.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: forget
+-- name: delete_failure_count
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
 -- Returns the failure records of messages that are not processed, most recent failure first. A record
@@ -81,7 +81,7 @@ DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 --   $5  maximum number of rows to return
 --
 -- A consumer with few records is read by its name, and everything else by time.
--- name: failures
+-- name: list_failures
 SELECT LENGTH($1) > 0 AND (SELECT 1 FROM inbox_failures FORCE INDEX (PRIMARY) WHERE consumer = $1 LIMIT 1000, 1) IS NULL INTO @inbox_few;
 ({failing PRIMARY} AND @inbox_few ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5)
 UNION ALL
@@ -103,7 +103,7 @@ WHERE (LENGTH($1) = 0 OR f.consumer = $1) AND (LENGTH($2) = 0 OR f.topic = $2) A
 -- begin statement inserted earlier in the same transaction.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: unstage
+-- name: delete_inbox_row
 DELETE m, k FROM inbox_messages AS m FORCE INDEX (PRIMARY) {with_key}
 WHERE m.consumer = $1 AND m.message_id = $2;
 
@@ -130,7 +130,7 @@ WHERE m.consumer = $1 AND m.message_id = $2;
 -- unstage). This proves that the message is neither processed nor being handled, and blocks other
 -- deliveries until the commit. Overwriting is therefore safe: an existing stored row is either dead
 -- or left over from a message whose inbox row was purged.
--- name: bury
+-- name: upsert_dead_row
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
 SET o.state = 'dead', o.topic = $3, o.payload = $4, o.metadata = $5, o.last_error = $6, o.rejections = $7, o.tenant_id = $8, o.idempotency_key = $9,
     o.ordering_key = $11, o.lane = NULL, o.content_type = $12, o.source = $13, o.occurred_at = $14, o.finished_at = {now},
@@ -147,7 +147,7 @@ SELECT {first}, $1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, {now}, TRUE, $10, $1
 --
 -- The query skips from one consumer to the next in the index, so its cost does not depend on the
 -- number of messages.
--- name: consumers
+-- name: list_queues
 {whole} {select_deep} consumer FROM {queues} ORDER BY consumer;
 
 -- Returns one page of dead messages in sequence order. A dead message is omitted if a later delivery
@@ -196,10 +196,10 @@ o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 --
 -- Arguments: $1 JSON array of sequence numbers, $2 lock wait timeout (ignored).
 --
--- The dead rows stay locked for requeue_records, which follows in the same transaction. If
+-- The dead rows stay locked for replay_stored_rows, which follows in the same transaction. If
 -- several of the messages share an idempotency key, only one gets a row. The rows are inserted in
--- the same order as in begin_batch, to avoid deadlocks.
--- name: replay_ledger
+-- the same order as in insert_inbox_rows, to avoid deadlocks.
+-- name: insert_replayed_inbox_rows
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_dead FROM (
     SELECT o.seq FROM {seqs $1} {row inbox_stored} WHERE o.state = 'dead' {lock o}) AS dead;
 {whole} SELECT JSON_ARRAYAGG(free.seq) INTO @inbox_new FROM (

@@ -25,7 +25,7 @@ FORCE INDEX (PRIMARY) SET payload = COALESCE($2, payload), metadata = COALESCE($
 -- Locks a dead inbox message for editing. It affects no row if the message is not dead.
 --
 -- Arguments: $1 sequence number.
--- name: hold_dead
+-- name: lock_inbox_dead
 UPDATE inbox_stored {hold};
 
 -- Saves a copy of an inbox message before it is edited, under its consumer name plus a numbered
@@ -36,7 +36,7 @@ UPDATE inbox_stored {hold};
 --   $1  sequence number
 --   $2  suffix for the copy's consumer
 --   $3  editor's name and a newline, which are prepended to the copy's last error
--- name: keep_as_was
+-- name: save_inbox_original
 {number_in inbox_stored};
 INSERT INTO inbox_stored (seq, consumer, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source, occurred_at,
                           rejections, last_error, state, due_at, finished_at)
@@ -52,17 +52,17 @@ WHERE o.seq = $1
 --   $1  sequence number
 --   $2  new payload, or NULL to keep it
 --   $3  new metadata, or NULL to keep it
--- name: edit
+-- name: edit_inbox_dead
 UPDATE inbox_stored {change};
 
--- Returns the copy of a dead inbox message that the keep_as_was statement saved before an edit. The
+-- Returns the copy of a dead inbox message that the save_inbox_original statement saved before an edit. The
 -- columns are those of list_dead in dead.sql, except that the last is the time of the edit, which
 -- the saved row stores in due_at.
 --
 -- Arguments:
 --   $1  sequence number of the saved row
 --   $2  text that marks a saved version in the consumer column (rowformat.OriginalMark)
--- name: read_as_was
+-- name: read_inbox_original
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
        o.occurred_at, o.rejections, o.last_error, o.due_at
 FROM inbox_stored AS o WHERE o.seq = $1 AND o.state = 'processed' AND LOCATE($2, o.consumer) > 0;
@@ -70,7 +70,7 @@ FROM inbox_stored AS o WHERE o.seq = $1 AND o.state = 'processed' AND LOCATE($2,
 -- Locks a dead outbox message for editing. It affects no row if the message is not dead.
 --
 -- Arguments: $1 sequence number.
--- name: hold_dead_staged
+-- name: lock_outbox_dead
 UPDATE outbox_messages {hold};
 
 -- The topic under which the original of an edited outbox message o is saved: its topic plus the
@@ -87,7 +87,7 @@ CONCAT(LEFT(o.topic, 255 - LENGTH($2)), $2)
 --   $1  sequence number
 --   $2  suffix for the copy's topic
 --   $3  editor's name and a newline, which are prepended to the copy's last error
--- name: keep_as_was_staged
+-- name: save_outbox_original
 {number_in outbox_messages};
 INSERT INTO outbox_messages_ids (identity, seq)
 SELECT CONCAT('i', {copied}, 0x00, o.message_id), {first} FROM outbox_messages AS o
@@ -105,5 +105,5 @@ WHERE o.seq = $1 AND i.seq = {first};
 --   $1  sequence number
 --   $2  new payload, or NULL to keep it
 --   $3  new metadata, or NULL to keep it
--- name: edit_staged
+-- name: edit_outbox_dead
 UPDATE outbox_messages {change};

@@ -26,7 +26,7 @@ SELECT 0, '', '', '', NULL, NULL, NULL FROM looked HAVING COUNT(*) = $5
 --   $3  substring of the last error, or '' for any
 --   $4  minimum time since the message became dead, in microseconds
 --   $5  maximum number of rows to examine
--- name: dead_errors
+-- name: list_dead_errors
 WITH looked AS (
     SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished)
     WHERE state = 'dead' AND stripped = FALSE AND finished_at <= {now} - $4 ORDER BY finished_at DESC, seq DESC LIMIT $5
@@ -38,7 +38,7 @@ UNION ALL {more}
 ORDER BY at DESC, seq;
 
 -- Returns the last errors of inbox messages that are not processed, and have a failure record or an
--- expired lease. The columns are those of dead_errors, with sequence number 0 and the actual times of
+-- expired lease. The columns are those of list_dead_errors, with sequence number 0 and the actual times of
 -- the first and last failure. The rows are unordered, and a message can have two.
 --
 -- Arguments:
@@ -47,7 +47,7 @@ ORDER BY at DESC, seq;
 --   $3  substring of the last error, or '' for any
 --   $4  minimum time since the last failure, in microseconds
 --   $5  maximum number of rows to examine, applied separately to failure records and expired leases
--- name: failing_errors
+-- name: list_failing_errors
 WITH failing AS (
     SELECT consumer, message_id FROM inbox_failures FORCE INDEX (inbox_failures_age)
     WHERE last_failed_at <= {now} - $4 ORDER BY last_failed_at DESC LIMIT $5
@@ -80,7 +80,7 @@ CASE WHEN {only_waited s} THEN CONCAT('the lease expired before the delivery fin
 -- Returns the sequence number and the number of expired leases of each given row that has had any.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: expired_leases
+-- name: count_expired_leases
 SELECT o.seq, o.expired_leases FROM {seqs $1} {row inbox_stored} WHERE o.expired_leases IS NOT NULL;
 
 -- Counts an expired lease, stores an error, ends the new lease and makes the row due after "delay"
@@ -89,7 +89,7 @@ SELECT o.seq, o.expired_leases FROM {seqs $1} {row inbox_stored} WHERE o.expired
 -- nor a failure.
 --
 -- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
--- name: back_off
+-- name: back_off_expired_leases
 UPDATE {leases} {row inbox_stored}
 SET o.state = 'accepted', {unleased}, o.last_error = CASE WHEN NOT {only_waited o} THEN g.error END,
     o.due_at = {now} + g.delay, o.rejections = o.rejections + CASE WHEN {only_waited o} THEN 0 ELSE 1 END,
@@ -116,7 +116,7 @@ WHERE o.lease_token = g.lease_token;
 --
 -- An extra row with a NULL error and the sequence number 1 means that an unfinished row has been
 -- attempted. Only such rows can have an outage error.
--- name: refused
+-- name: list_publish_errors
 WITH dead AS (
     SELECT seq, 1 AS dead FROM outbox_messages FORCE INDEX (outbox_messages_finished) WHERE state = 'dead' ORDER BY finished_at DESC, seq DESC LIMIT $4
 ), free AS (

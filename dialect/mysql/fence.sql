@@ -10,7 +10,7 @@
 -- This is the first statement of the handler's transaction, so a process whose lease has been taken
 -- over cannot commit the handler's writes. The rows stay locked until the transaction ends, and
 -- claims skip locked rows.
--- name: fence
+-- name: mark_processed
 {held};
 UPDATE {leases} {row inbox_stored}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
@@ -27,7 +27,7 @@ WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 -- see superseded in dead.sql.
 --
 -- Arguments: $1 sequence number, $2 lease token, $3 error text, $4 number of failed deliveries.
--- name: fence_bury
+-- name: mark_claimed_dead
 SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
 DELETE m, k FROM inbox_stored AS o STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
 {with_key}
@@ -44,7 +44,7 @@ WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 -- owner. Returns the sequence number, or no row if the lease token is no longer current.
 --
 -- Arguments: $1 sequence number, $2 lease token, $3 suffix.
--- name: start
+-- name: mark_started
 SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
 UPDATE inbox_stored FORCE INDEX (PRIMARY) SET lease_owner = REPLACE(lease_owner, $3, '') WHERE seq = $1 AND lease_token = $2 AND state = 'leased';
 

@@ -29,7 +29,7 @@ STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consum
 ORDER BY 2, 4;
 
 -- Returns the names of the queues that have a row with a "reused-" ID.
--- name: reused_queues
+-- name: list_reused_queues
 {whole} {select_deep} k.consumer FROM {queues}
 WHERE (SELECT 1 FROM {anew '' AS nothing} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id)
        ON o.consumer >= CONCAT(k.consumer, a.nothing) AND o.consumer <= CONCAT(k.consumer, a.nothing)
@@ -60,7 +60,7 @@ WHERE (o.message_id < $2 OR o.message_id >= $3) AND INSTR(o.metadata, $5) > 0;
 -- key.
 --
 -- Arguments: $1 tenant, $2 idempotency key.
--- name: find_holder
+-- name: find_inbox_rows_by_key
 {whole} {select_deep} m.consumer, m.owner
 FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = {key $1, 0x00, $2}
@@ -74,13 +74,13 @@ ORDER BY 1;
 --   $2  idempotency key
 --   $3  number of rows to examine
 --   $4  suffix of retry queue names
--- name: find_former_holder
+-- name: find_stored_rows_by_key
 SELECT o.consumer, o.message_id FROM inbox_stored AS o FORCE INDEX (inbox_stored_failed_key)
 WHERE o.idempotency_key = $2 AND o.state IN ('accepted', 'leased', 'dead') AND o.tenant_id = $1
   AND (o.state = 'dead' OR RIGHT(o.consumer, LENGTH($4)) = $4)
 ORDER BY o.seq LIMIT 100;
 
--- The result columns of find_staged and find_staged_key.
+-- The result columns of find_outbox_rows_by_id and find_outbox_row_by_key.
 -- part: staged
 o.topic, o.message_id, o.state, o.seq, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
        o.due_at, o.finished_at, o.lease_until, {now}, o.erased_at IS NOT NULL
@@ -100,7 +100,7 @@ SUBSTRING_INDEX({1}, 0x00, 1)
 --
 -- The topics are read from outbox_messages_ids, whose primary key sorts by topic. That table has no
 -- other index, so LIMIT 1 without ORDER BY returns the first identity of the next topic.
--- name: find_staged
+-- name: find_outbox_rows_by_id
 {whole} WITH RECURSIVE sending (topic) AS (
     SELECT {beginning MIN(identity)} FROM outbox_messages_ids WHERE identity >= 'i' AND identity < 'j'
     UNION ALL
@@ -115,10 +115,10 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq
 WHERE k.topic < 'j'
 ORDER BY 1, 4;
 
--- Returns the outbox row that has the given idempotency key, with the same columns as find_staged.
+-- Returns the outbox row that has the given idempotency key, with the same columns as find_outbox_rows_by_id.
 --
 -- Arguments: $1 tenant, $2 idempotency key.
--- name: find_staged_key
+-- name: find_outbox_row_by_key
 SELECT {staged}
 FROM outbox_messages_ids AS i STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq
 WHERE i.identity = CONCAT('k', $1, 0x00, $2);

@@ -28,7 +28,7 @@ inbox_stored
 --
 -- The statement is a plain INSERT. INSERT IGNORE would truncate long IDs and could mistake two
 -- messages for one. An INSERT that first checks for the row fails on MariaDB 11 if it has to wait.
--- name: begin
+-- name: insert_inbox_row
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner, digest)
 SELECT CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), CAST($5 AS BINARY), 'p', NULL, CAST($6 AS SIGNED)
 UNION ALL
@@ -36,7 +36,7 @@ SELECT CAST($2 AS BINARY), {key CAST($4 AS BINARY), 0x00, CAST($5 AS BINARY)}, '
 RETURNING 'fresh', '';
 
 -- Runs instead of begin for a message without an idempotency key. It avoids the cost of the UNION.
--- name: begin_keyless
+-- name: insert_inbox_row_keyless
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, state, digest)
 VALUES (CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), 'p', $6)
 RETURNING 'fresh', '';
@@ -46,7 +46,7 @@ RETURNING 'fresh', '';
 -- handler of a leased row may still fail. After that, the row with the idempotency key is preferred.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
--- name: find_first
+-- name: find_inbox_row
 SELECT state, message_id, tenant_id, idempotency_key, digest FROM (
     SELECT state, message_id, tenant_id, idempotency_key, digest, 0 AS by_key FROM inbox_messages WHERE consumer = $1 AND message_id = $2
     UNION ALL
@@ -57,14 +57,14 @@ SELECT state, message_id, tenant_id, idempotency_key, digest FROM (
 ORDER BY state = 'l', by_key DESC
 LIMIT 1;
 
--- Runs instead of find_first for a message without an idempotency key. It needs no temporary table.
--- name: find_first_keyless
+-- Runs instead of find_inbox_row for a message without an idempotency key. It needs no temporary table.
+-- name: find_inbox_row_keyless
 SELECT state, message_id, tenant_id, idempotency_key, digest FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
 -- Returns the state of a message's inbox row, or no row if there is none.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: exists
+-- name: read_inbox_state
 SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
 -- Returns the sequence number, payload, metadata, tenant, idempotency key and digest of a dead message.
@@ -93,14 +93,14 @@ ORDER BY message_id LIMIT 1;
 {purge_numbers};
 
 -- Returns the isolation level of the current connection.
--- name: isolation
+-- name: read_isolation_level
 SELECT LOWER(REPLACE(/*!80000 @@transaction_isolation *//*M! @@tx_isolation */, '-', ' '));
 
 -- Returns a description and a remedy if inbox_messages has no unique index on the message ID.
 -- Partitioning by time causes this, because every unique index must include the partitioning columns.
 -- Idempotency keys are rows of the same index, so they need no check. MariaDB adds row_end to the
 -- primary key of a system-versioned table.
--- name: faults
+-- name: list_index_problems
 SELECT CONCAT({name_of inbox_messages}, ' has no unique index on (consumer, message_id), so redelivered messages would be handled again; ',
               'restore the primary key, and do not partition the table by time')
 FROM (SELECT MIN(non_unique = 0 AND COALESCE(column_name, '') IN ('consumer', 'message_id', 'tenant_id', 'row_end')) AS deduplicates

@@ -5,7 +5,7 @@
 -- Locks a row and returns its metadata. It returns no row if the state has changed.
 --
 -- Arguments: $1 sequence number, $2 expected state.
--- name: lock
+-- name: lock_row_in_state
 SELECT metadata FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND state = $2 FOR UPDATE;
 
 -- Ends the lease of a message that is claimed but has not started, and takes back the claim's count.
@@ -13,7 +13,7 @@ SELECT metadata FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND state
 -- locked, as it is by the transaction of its handler.
 --
 -- Arguments: $1 sequence number, $2 suffix.
--- name: unclaim
+-- name: release_unstarted_claim
 SELECT JSON_ARRAYAGG(seq) INTO @inbox_held
 FROM (SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND INSTR(lease_owner, $2) > 0 FOR UPDATE SKIP LOCKED) AS held;
 UPDATE {seqs @inbox_held} {row inbox_stored} SET o.state = 'accepted', o.attempt = o.attempt - 1, {unleased};
@@ -21,7 +21,7 @@ UPDATE {seqs @inbox_held} {row inbox_stored} SET o.state = 'accepted', o.attempt
 -- Sets the due time of a locked row.
 --
 -- Arguments: $1 sequence number, $2 due time.
--- name: reschedule
+-- name: reschedule_stored_row
 UPDATE inbox_stored SET due_at = $2 WHERE seq = $1;
 
 -- Cancels a locked row, ends its lease and moves it to its consumer's main queue.
@@ -30,7 +30,7 @@ UPDATE inbox_stored SET due_at = $2 WHERE seq = $1;
 --
 -- The first two steps delete the failure count if the message first failed after the transaction's
 -- snapshot. The caller deletes only a count that it can see.
--- name: cancel
+-- name: cancel_stored_row
 SELECT MAX(rejections) INTO @inbox_found FROM inbox_stored WHERE seq = $1;
 DELETE f FROM inbox_stored AS o FORCE INDEX (PRIMARY)
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = $2 AND f.message_id = IF(@inbox_found = 0 AND o.rejections > 0, o.message_id, NULL)
@@ -46,7 +46,7 @@ WHERE seq = $1;
 --
 -- Arguments: $1 consumer, $2 message ID, $3 expected state, $4 record time, $5 digest for a row
 -- that has none, or NULL.
--- name: record
+-- name: set_inbox_row_processed
 UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = $4,
     digest = COALESCE(digest, $5)
 WHERE consumer = $1 AND message_id = $2 AND state = $3;

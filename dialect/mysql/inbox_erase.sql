@@ -47,7 +47,7 @@ FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE (m.consumer > $1 OR m.consu
 ORDER BY m.consumer, m.message_id LIMIT $3;
 
 -- Returns the distinct consumers of inbox_messages.
--- name: inbox_consumers
+-- name: list_inbox_consumers
 {whole} {select_deep} k.consumer FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)};
 
 -- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
@@ -85,7 +85,7 @@ DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = $1 AND message_
 -- Removes the data of a locked row that is processed or canceled.
 --
 -- Arguments: $1 sequence number, $2 the editor's line for the original of an edited message, or NULL.
--- name: erase
+-- name: erase_stored_row
 UPDATE inbox_stored SET {erased}, last_error = $2 WHERE seq = $1;
 
 -- part: erased
@@ -122,7 +122,7 @@ UPDATE {messages $1} {inbox_row} SET m.digest = NULL WHERE m.digest IS NOT NULL;
 -- Returns a row's payload, which identifies the copy of an outbox message.
 --
 -- Arguments: $1 sequence number.
--- name: payload
+-- name: read_payload
 SELECT payload FROM inbox_stored WHERE seq = $1;
 
 -- The remaining statements erase a page of messages; see inboxstore/operator_erase_page.go.
@@ -164,7 +164,7 @@ DELETE f FROM {messages $1} STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMA
 -- name: lock_available
 SELECT o.seq, o.metadata FROM {seqs $1} {row inbox_stored} {lock o} SKIP LOCKED;
 
--- name: record_listed
+-- name: set_listed_processed
 UPDATE {messages $1} {inbox_row} SET m.state = 'p', m.receipt = NULL, m.lease_until = NULL, m.recorded_at = $3 WHERE m.state = $2;
 
 -- name: cancel_listed

@@ -16,9 +16,9 @@ WHERE s.table_schema = IF('inbox_stored' LIKE '%.%', REPLACE(SUBSTRING_INDEX('in
 GROUP BY w.tab, w.name, w.definition
 
 -- Returns the statements that build the missing indexes. The columns are the same as on PostgreSQL.
--- name: missing_indexes
+-- name: list_missing_indexes
 SELECT FALSE, FALSE, tab, CONCAT('CREATE INDEX `', name, '` ON ', tab, ' ', definition) FROM ({indexes}) AS i WHERE NOT built ORDER BY tab, name;
 
 -- Returns the statements that drop the indexes, each with the number of its migration.
--- name: drop_indexes
+-- name: list_index_drops
 SELECT CONCAT('DROP INDEX `', name, '` ON ', tab), 5 FROM ({indexes}) AS i WHERE built;

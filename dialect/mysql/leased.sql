@@ -25,7 +25,7 @@ SELECT m.consumer, m.message_id, m.lease_until FROM inbox_messages AS m WHERE m.
 --
 -- The expired row may belong to another message with the same idempotency key. It is deleted too,
 -- because it would otherwise block this message until the other message is redelivered.
--- name: expire
+-- name: delete_expired_leases
 SELECT {as_messages} INTO @inbox_gone FROM ({holders}) AS held WHERE held.lease_until < {now};
 DELETE m, k FROM {found @inbox_gone} STRAIGHT_JOIN inbox_messages AS m {of_found m}
 {with_key}
@@ -35,7 +35,7 @@ SELECT ROW_COUNT(), (SELECT COALESCE(MAX(GREATEST(0, held.lease_until - {now})),
 -- Puts a lease on the inbox row that the begin statement has inserted in this transaction.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 lease token, $4 lease duration in microseconds.
--- name: lease
+-- name: acquire_lease
 UPDATE inbox_messages SET state = 'l', receipt = $3, lease_until = {now} + $4 WHERE consumer = $1 AND message_id = $2;
 
 -- Sets a lease to expire the given duration from now. It changes no row if the lease token is no

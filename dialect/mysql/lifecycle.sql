@@ -10,15 +10,15 @@ inbox_stored
 -- Returns the sequence number and state of a stored message, or no row if there is none.
 --
 -- Arguments: $1 queue name, $2 message ID.
--- name: find_record
+-- name: find_stored_row
 SELECT seq, state FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
 
 -- Returns a stored message without locking it.
 --
--- Columns: those of lock_record, the payload, and the due time in microseconds since the Unix epoch.
+-- Columns: those of lock_stored_row, the payload, and the due time in microseconds since the Unix epoch.
 --
 -- Arguments: $1 sequence number.
--- name: read_record
+-- name: read_stored_row
 SELECT consumer, message_id, state, tenant_id, COALESCE(idempotency_key, ''), metadata, last_error, rejections, COALESCE(digest, 0),
        payload, due_at
 FROM inbox_stored WHERE seq = $1;
@@ -29,7 +29,7 @@ FROM inbox_stored WHERE seq = $1;
 -- record. The check runs after the begin statement has inserted a new inbox row.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 sequence number, $4 lease token.
--- name: retry_leased
+-- name: is_retry_leased
 SELECT 1 FROM inbox_stored WHERE seq = $3 AND lease_token = $4 AND message_id = $2 AND {owner consumer} = $1;
 
 -- Locks and returns a stored message. It returns a row only if $2 is the message's lease token, or
@@ -41,13 +41,13 @@ SELECT 1 FROM inbox_stored WHERE seq = $3 AND lease_token = $4 AND message_id = 
 -- Arguments:
 --   $1  sequence number
 --   $2  the caller's lease token, or '' to require that the row has no unexpired lease
--- name: lock_record
+-- name: lock_stored_row
 SELECT consumer, message_id, state, tenant_id, COALESCE(idempotency_key, ''), metadata, last_error, rejections, COALESCE(digest, 0)
 FROM inbox_stored
 WHERE seq = $1 AND (lease_token = $2 OR $2 = '' AND (state <> 'leased' OR lease_until < {now})) FOR UPDATE;
 
 -- Updates a row of inbox_stored and clears its lease. The caller first checks the lease with
--- lock_record, in the same transaction.
+-- lock_stored_row, in the same transaction.
 --
 -- Arguments:
 --   $1  sequence number
@@ -60,7 +60,7 @@ WHERE seq = $1 AND (lease_token = $2 OR $2 = '' AND (state <> 'leased' OR lease_
 --   $8  number of failed deliveries
 --   $9  delay until the message is due, in microseconds
 --   $10 digest or NULL
--- name: update_record
+-- name: update_stored_row
 UPDATE inbox_stored AS o
 SET o.consumer = $2, o.state = $3, o.tenant_id = $4, o.idempotency_key = $5, o.metadata = $6, o.last_error = $7, o.rejections = $8,
     o.due_at = {now} + $9, o.finished_at = IF($3 = 'dead', {now}, NULL), o.lane = IF($3 = 'dead', NULL, o.ordering_key), {unleased},
@@ -83,7 +83,7 @@ UPDATE inbox_stored SET must_run = TRUE WHERE seq = @inbox_held;
 -- Returns the microseconds since a message's first failure, or no row if it has no failure record.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: failing_for
+-- name: read_failing_duration
 SELECT {now} - first_failed_at FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
 -- Counts a consumer's messages that were stored by Accept, have failed and await another delivery.
@@ -154,23 +154,23 @@ SELECT message_id, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHER
 -- name: find_unprocessed
 SELECT seq, state, payload, metadata FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2 AND state NOT IN ('processed', 'canceled');
 
--- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_record first.
+-- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_stored_row first.
 -- It runs in the transaction of an intake.
 --
 -- Arguments: $1 sequence number, $2 message ID, $3 metadata, $4 error text or NULL.
--- name: relabel_record
+-- name: relabel_stored_row
 UPDATE inbox_stored AS o SET o.message_id = $2, o.metadata = $3, o.last_error = $4 WHERE o.seq = $1;
 
--- Deletes a stored message. The caller runs lock_record first.
+-- Deletes a stored message. The caller runs lock_stored_row first.
 --
 -- Arguments: $1 sequence number.
--- name: delete_record
+-- name: delete_stored_row
 DELETE FROM inbox_stored WHERE seq = $1;
 
--- Gives a stored message another ID or digest. The caller runs lock_record first.
+-- Gives a stored message another ID or digest. The caller runs lock_stored_row first.
 --
 -- Arguments: $1 sequence number, $2 message ID, $3 idempotency key or NULL, $4 metadata, $5 error text, $6 digest.
--- name: move_record
+-- name: set_stored_identity
 UPDATE inbox_stored
 SET message_id = $2, idempotency_key = $3, metadata = $4, last_error = $5, digest = $6
 WHERE seq = $1;

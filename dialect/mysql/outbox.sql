@@ -56,7 +56,7 @@ COALESCE(g.seq, {first} + g.n)
 -- library splits a large list of messages across several INSERT statements.
 --
 -- Arguments: $1 how many numbers to reserve.
--- name: reserve
+-- name: reserve_numbers
 {reserve};
 
 -- Inserts messages into the outbox, skipping each message whose topic and ID, or whose tenant and
@@ -76,7 +76,7 @@ COALESCE(g.seq, {first} + g.n)
 -- server would corrupt a binary payload if the client and connection character sets differ.
 --
 -- Without the CONVERT of the payload, MariaDB stores empty payloads when it uses a temporary table.
--- name: append
+-- name: append_hex
 {number}, @inbox_rows = $2;
 {whole} SELECT CAST(JSON_ARRAYAGG(JSON_ARRAY(g.n)) AS BINARY) INTO @inbox_skipped FROM {ids @inbox_rows}
 WHERE {holder 'i', g.topic, 0x00, g.id} IS NOT NULL OR g.k IS NOT NULL AND {holder 'k', g.tenant, 0x00, g.k} IS NOT NULL;
@@ -115,7 +115,7 @@ FROM {ids @inbox_rows} STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) 
 --
 -- If the topic and ID or the idempotency key already exist, the insert into outbox_messages_ids
 -- fails as a whole and the remaining steps are skipped.
--- name: append_one
+-- name: append_one_hex
 {number};
 INSERT INTO outbox_messages_ids (identity, seq)
 SELECT CONCAT('i', CAST($2 AS BINARY), 0x00, CAST($3 AS BINARY)), {first}
@@ -136,7 +136,7 @@ FROM outbox_messages WHERE seq = {first};
 -- erased.
 --
 -- Arguments: $1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
--- name: find
+-- name: find_duplicates
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.state = 'canceled', o.erased_at IS NOT NULL
 FROM {ids $1}
@@ -229,7 +229,7 @@ o.lane >= {first_key} AND {selected $1} AND {free o} AND o.seq = {key_head o.lan
 --   1. The due rows of all topics. This search skips scheduled rows.
 --   2. The rows of the selected topics that have an ordering key. This search skips other topics.
 --   3. All ordering keys in sorted order, until $3 of them qualify.
--- name: claimable_keys
+-- name: list_claimable_keys
 {whole} SELECT JSON_ARRAYAGG(seq), COUNT(*) >= $3 INTO @inbox_due, @inbox_more FROM (
     SELECT seq FROM outbox_messages FORCE INDEX (outbox_messages_time) WHERE state = 'pending' AND due_at <= {now} LIMIT $3) AS due;
 {with_topics}
@@ -285,7 +285,7 @@ INTO @inbox_due, @inbox_more FROM (
 {claim_lease};
 
 -- Returns the current time.
--- name: clock
+-- name: read_clock
 SELECT {now};
 
 -- Marks leased rows as published. Only rows whose lease token is still current are affected, and
@@ -314,7 +314,7 @@ DELETE o, a, b FROM {claims} {row outbox_messages} {with_ids}
 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- See claimable in postgres/outbox.sql. It ignores $2.
--- name: claimable
+-- name: has_claimable_rows
 SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
     (SELECT 1 AS free FROM outbox_messages AS o FORCE INDEX (outbox_messages_due)
      WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= {now}
@@ -330,7 +330,7 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
 -- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
 -- publisher and its claim must not count, and absent otherwise. "error" is present if the publish has
 -- failed without a rejection. It becomes the outage error of a row that has no rejections.
--- name: release
+-- name: release_claims
 {held};
 UPDATE {leases} {row outbox_messages}
 SET o.state = 'pending', {unleased}, o.due_at = {delayed}, o.attempt = o.attempt - COALESCE(g.unused, 0),
@@ -348,7 +348,7 @@ g.error IS NOT NULL AND o.rejections = 0
 -- Arguments:
 --   $1  JSON array of {seq, lease_token}
 --   $2  lease duration in microseconds
--- name: renew
+-- name: renew_claims
 {held};
 UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
@@ -366,7 +366,7 @@ UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.lea
 -- The new count is computed in a derived table, because an assignment in a multi-table UPDATE may
 -- read a column that the same statement has already changed. The LIMIT stops the optimizer from
 -- merging the derived table into the UPDATE.
--- name: reject
+-- name: reject_claims
 {held};
 UPDATE (SELECT o.seq, g.delay, g.error, g.held, o.rejections + 1 AS rejections, o.rejections + 1 >= g.allowed AS dies,
                o.unclassified + COALESCE(g.unclassified, 0) AS unclassified
@@ -400,7 +400,7 @@ JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', lease_token VARBINARY(64
 --
 -- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
 -- time.
--- name: outage_errors
+-- name: list_outage_errors
 SELECT seq, topic, message_id, outage_error, outage_since, outage_seen_at, {now}
 FROM outbox_messages FORCE INDEX (outbox_messages_outage) WHERE outage_since IS NOT NULL ORDER BY outage_since DESC, seq DESC LIMIT $1;
 
@@ -408,7 +408,7 @@ FROM outbox_messages FORCE INDEX (outbox_messages_outage) WHERE outage_since IS 
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds.
--- name: stats
+-- name: count_backlog
 {stats {earliest}};
 
 -- Whether the row o matches the filters $2 to $7 of the list statement.
@@ -434,7 +434,7 @@ o.seq > $2 AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR o.tenant_
 --   $9  whether to return payloads
 --
 -- The unfinished rows of one ordering key have their own index.
--- name: list
+-- name: list_messages
 {page (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_listed)
          WHERE $1 <> '' AND NOT {of_key} AND o.state = $1 AND {fits} ORDER BY o.seq LIMIT $8)
         UNION ALL
@@ -463,7 +463,7 @@ ORDER BY o.seq
 -- messages that are already queued with its ordering key.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: requeue
+-- name: requeue_dead_rows
 {number};
 UPDATE (SELECT o.seq, ROW_NUMBER() OVER (ORDER BY o.seq) - 1 AS place FROM {seqs $1} {row outbox_messages} WHERE o.state = 'dead') AS g
 {row outbox_messages}
@@ -479,6 +479,6 @@ SELECT seq FROM outbox_messages WHERE {numbered};
 -- Deletes dead rows and returns their sequence numbers.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: discard
+-- name: discard_dead_rows
 SELECT o.seq FROM {seqs $1} {row outbox_messages} WHERE o.state = 'dead' {lock o};
 DELETE o, a, b FROM {seqs $1} {row outbox_messages} {with_ids} WHERE o.state = 'dead';

@@ -14,14 +14,14 @@ o.seq = $2 AND o.state = 'pending' AND {untried}
 -- Columns: sequence number, state, untried, ordering key, and the metadata if it may contain a delay.
 --
 -- Arguments: $1 topic, $2 message ID.
--- name: find
+-- name: read_outbox_state
 SELECT o.seq, o.state, {untried}, o.ordering_key,
        CASE WHEN o.metadata LIKE '%_watermill_delayed_until%' THEN o.metadata END
 FROM outbox_messages_ids AS i STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq
 WHERE i.identity = CONCAT('i', CAST($1 AS BINARY), 0x00, CAST($2 AS BINARY));
 
 -- Like find, but locks the row. At Repeatable Read, only a locking read returns the latest version.
--- name: find_latest
+-- name: lock_outbox_state
 SELECT o.seq, o.state, {untried}, o.ordering_key,
        CASE WHEN o.metadata LIKE '%_watermill_delayed_until%' THEN o.metadata END
 FROM outbox_messages_ids AS i STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq
@@ -32,7 +32,7 @@ WHERE i.identity = CONCAT('i', CAST($1 AS BINARY), 0x00, CAST($2 AS BINARY)) FOR
 -- there is no result.
 --
 -- Arguments: $1 lock wait timeout (ignored), $2 sequence number.
--- name: cancel
+-- name: cancel_untried
 SELECT o.seq, '' FROM outbox_messages AS o FORCE INDEX (PRIMARY) WHERE {changeable} FOR UPDATE;
 UPDATE outbox_messages AS o FORCE INDEX (PRIMARY)
 SET o.state = 'canceled', o.finished_at = {now}, o.lane = NULL
@@ -42,7 +42,7 @@ WHERE {changeable};
 --
 -- Further arguments: $3 due time, of which a past time means now, $4 metadata, or NULL to keep it,
 -- $5 an ordering key that the row loses, or ''.
--- name: reschedule
+-- name: reschedule_untried
 SELECT o.seq, '' FROM outbox_messages AS o FORCE INDEX (PRIMARY) WHERE {changeable} FOR UPDATE;
 UPDATE outbox_messages AS o FORCE INDEX (PRIMARY)
 SET o.due_at = GREATEST(CAST($3 AS SIGNED), {now}), o.metadata = COALESCE($4, o.metadata),
@@ -60,7 +60,7 @@ SELECT o.seq FROM {seqs $1} {row outbox_messages} WHERE o.state = 'forwarded' AN
 -- Setting last_error keeps the rows from counting as untried.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: unpublish
+-- name: republish_rows
 UPDATE {seqs $1} {row outbox_messages}
 SET o.state = 'pending', o.lane = o.ordering_key, o.due_at = {now}, o.attempt = 0, o.rejections = 0, o.unclassified = 0, o.finished_at = NULL,
     o.last_error = COALESCE(o.last_error, '');

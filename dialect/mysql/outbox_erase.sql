@@ -14,23 +14,23 @@ LOCATE(_utf8mb4 0x0A, o.last_error)
 -- Returns the last sequence number of a chunk of rows, or no row if the table ends before it.
 --
 -- Arguments: $1 sequence number after which the chunk starts, $2 chunk size minus 1.
--- name: chunk_end
+-- name: find_chunk_end
 SELECT seq FROM outbox_messages FORCE INDEX (PRIMARY) WHERE seq > $1 ORDER BY seq LIMIT 1 OFFSET $2;
 
 -- Returns the sequence number and message ID of a tenant's rows in a chunk.
 --
 -- Arguments: $1 sequence number after which the chunk starts, $2 its last number, $3 tenant.
--- name: of_tenant
+-- name: list_rows_of_tenant
 SELECT seq, message_id FROM outbox_messages FORCE INDEX (PRIMARY) WHERE seq > $1 AND seq <= $2 AND tenant_id = $3 ORDER BY seq;
 
 -- Locks rows in sequence order. The result is ignored.
 --
 -- Arguments: $1 lock wait timeout (ignored), $2 JSON array of sequence numbers.
--- name: lock
+-- name: lock_rows
 SELECT o.seq FROM {seqs $2} {row outbox_messages} {lock o};
 
 -- Columns: sequence number, topic, message ID, tenant, state, original and erased.
--- name: read
+-- name: read_rows
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, COALESCE({original}, false), o.erased_at IS NOT NULL
 FROM {seqs $1} {row outbox_messages};
 
@@ -39,7 +39,7 @@ FROM {seqs $1} {row outbox_messages};
 --
 -- The cancellation is a separate step, because an assignment in a multi-table UPDATE may read a column
 -- that the same statement has already changed.
--- name: erase
+-- name: erase_rows
 UPDATE {seqs $1} {row outbox_messages}
 SET o.payload = '', o.metadata = '{}', o.content_type = NULL, o.source = NULL, o.ordering_key = NULL, o.lane = NULL,
     o.last_error = CASE WHEN {original} THEN SUBSTR(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END,
@@ -51,13 +51,13 @@ WHERE o.state NOT IN ('forwarded', 'canceled');
 -- Returns the next topic that has recorded attempts, or no row.
 --
 -- Arguments: $1 the previous topic, or ''.
--- name: attempts_topic
+-- name: find_attempts_topic
 SELECT name FROM inbox_schema_attempts WHERE box = 'outbox' AND name > $1 ORDER BY name LIMIT 1;
 
 -- Returns the first and last message ID of a chunk of a topic's attempts, or NULLs at the end.
 --
 -- Arguments: $1 topic, $2 message ID after which the chunk starts, $3 chunk size.
--- name: attempts_chunk
+-- name: find_attempts_chunk
 SELECT min(message_id), max(message_id) FROM (
     SELECT message_id FROM inbox_schema_attempts WHERE box = 'outbox' AND name = $1 AND message_id > $2
     ORDER BY message_id LIMIT $3) AS chunk;
@@ -79,5 +79,5 @@ DELETE FROM inbox_schema_attempts WHERE {attempts};
 -- Returns the payloads of rows, which identify their copies in the inbox.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: payloads
+-- name: read_payloads
 SELECT o.seq, o.payload FROM {seqs $1} {row outbox_messages};

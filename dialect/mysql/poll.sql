@@ -11,7 +11,7 @@ SELECT 1 FROM inbox_stored AS o FORCE INDEX (inbox_stored_due) WHERE o.consumer 
 --
 -- A correlated subquery cannot use an index range on the due time. To bound the cost, a queue with
 -- 100 rows in one state is always returned. CASE fixes the order of the checks.
--- name: poll
+-- name: list_due_queues
 SELECT g.n FROM JSON_TABLE($1, '$[*]' COLUMNS (n FOR ORDINALITY, queue VARBINARY(560) PATH '$')) AS g
 WHERE CASE
     WHEN ({polled_rows accepted} LIMIT 99, 1) = 1 THEN true

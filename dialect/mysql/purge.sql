@@ -59,10 +59,10 @@ JSON_TABLE($1, '$[*]' COLUMNS (consumer VARBINARY(255) PATH '$.consumer', id VAR
 SELECT o.finished_at, o.seq, IF(o.state = 'canceled' OR o.erased_at IS NOT NULL, {inbox_rows}, 0)
 FROM {seqs @inbox_gone} {row inbox_stored} {lock o}
 
--- name: clock
+-- name: read_clock
 SELECT {now};
 
--- name: delete_inbox
+-- name: purge_inbox_rows
 {whole} SELECT {as_messages} INTO @inbox_gone
 FROM (SELECT consumer, message_id {expired_inbox} AND {not_stored_formerly} AND {key_unneeded}
       ORDER BY recorded_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
@@ -79,7 +79,7 @@ DELETE o FROM {gone}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.id
 WHERE o.stripped OR (o.state = 'dead' AND {same_message o});
 
--- name: remaining_dead
+-- name: lock_remaining_dead
 SELECT o.seq FROM {gone}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = m.consumer AND o.message_id = m.id
 WHERE o.state = 'dead' {lock o};
@@ -90,40 +90,40 @@ STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = {r
 WHERE {same_message o};
 
 -- No index has only the copies, so it reads the dead rows and the retry queues.
--- name: copies
+-- name: list_rows_with_other_id
 {whole} {select_deep} o.consumer, o.message_id, o.metadata FROM inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.state = 'dead' AND {other_id o}
 UNION ALL
 SELECT o.consumer, o.message_id, o.metadata FROM {queues}
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer WHERE {is_retry_queue k.consumer} AND {other_id o};
 
--- name: lock_stored
+-- name: lock_expired_stored
 {lock_finished inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.stripped = FALSE AND};
 {select_stored};
 
--- name: lock_stored_of
+-- name: lock_expired_stored_of
 {lock_finished inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.stripped = FALSE AND {is_listed $6} AND};
 {select_stored};
 
--- name: strip
+-- name: strip_stored_rows
 UPDATE {seqs $1} {row inbox_stored}
 SET o.payload = '', o.metadata = '{}', o.content_type = NULL, o.source = NULL, o.ordering_key = NULL, o.last_error = NULL, o.stripped = TRUE;
 
 -- name: delete_expired
 DELETE o FROM {seqs $1} {row inbox_stored};
 
--- name: delete_stripped
+-- name: purge_stripped
 {lock_finished inbox_stored AS o FORCE INDEX (inbox_stored_finished) WHERE o.stripped = TRUE AND {inbox_rows} = 0 AND};
 SELECT o.finished_at, o.seq FROM {seqs @inbox_gone} {row inbox_stored} {lock o};
 DELETE o FROM {seqs @inbox_gone} {row inbox_stored};
 
--- name: delete_failures
+-- name: purge_failures
 {whole} SELECT {as_messages} INTO @inbox_gone FROM (
     SELECT consumer, message_id FROM inbox_failures FORCE INDEX (inbox_failures_age)
     WHERE last_failed_at >= {cursor $3} AND last_failed_at < $1 ORDER BY last_failed_at LIMIT $2 FOR UPDATE SKIP LOCKED) AS old;
 SELECT f.last_failed_at, 0 FROM {found @inbox_gone} STRAIGHT_JOIN inbox_failures AS f {of_found f} {lock f};
 DELETE f FROM {found @inbox_gone} STRAIGHT_JOIN inbox_failures AS f {of_found f};
 
--- name: delete_outbox
+-- name: purge_outbox_rows
 {lock_finished outbox_messages AS o FORCE INDEX (outbox_messages_finished) WHERE};
 SELECT o.finished_at, o.seq FROM {seqs @inbox_gone} {row outbox_messages} {lock o};
 DELETE a, b FROM {seqs @inbox_gone} {row outbox_messages}
@@ -131,7 +131,7 @@ LEFT JOIN outbox_messages_ids AS a FORCE INDEX (PRIMARY) ON a.identity = CONCAT(
 LEFT JOIN outbox_messages_ids AS b FORCE INDEX (PRIMARY) ON b.identity = CONCAT('k', o.tenant_id, 0x00, o.idempotency_key);
 DELETE o FROM {seqs @inbox_gone} {row outbox_messages};
 
--- name: delete_attempts
+-- name: purge_attempts
 {collect_attempts} FROM (
     SELECT name, message_id, failed_at FROM inbox_schema_attempts FORCE INDEX (inbox_schema_attempts_age)
     WHERE box = $4 AND failed_at >= {cursor $3} AND failed_at < $1 ORDER BY failed_at LIMIT $2) AS a;
@@ -139,7 +139,7 @@ DELETE o FROM {seqs @inbox_gone} {row outbox_messages};
 SELECT a.failed_at, 0 FROM {attempts};
 DELETE a FROM {attempts};
 
--- name: delete_counts
+-- name: purge_counts
 {collect_counts} FROM (
     SELECT a.minute_at, a.name FROM inbox_schema_activity AS a
     STRAIGHT_JOIN (SELECT name, MAX(minute_at) AS minute_at FROM inbox_schema_activity WHERE box = $4 AND minutes = 60 GROUP BY name) AS l
@@ -158,26 +158,26 @@ JSON_TABLE(@inbox_gone, '$[*]' COLUMNS (minute_at BIGINT PATH '$[0]', name VARBI
 STRAIGHT_JOIN inbox_schema_activity AS a FORCE INDEX (PRIMARY)
 ON a.box = $4 AND a.minutes = $5 AND a.minute_at = g.minute_at AND a.name = UNHEX(g.name)
 
--- name: oldest_inbox
+-- name: find_oldest_inbox_row
 SELECT h.recorded_at FROM (
     SELECT recorded_at, consumer, message_id, idempotency_key FROM inbox_messages FORCE INDEX (inbox_messages_age)
     WHERE state = 'p' AND recorded_at >= {cursor $2} AND recorded_at < $1 ORDER BY recorded_at LIMIT 1000) AS h
 WHERE {key_unneeded} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1;
 
--- name: oldest_stored
+-- name: find_oldest_stored
 SELECT finished_at FROM inbox_stored FORCE INDEX (inbox_stored_finished)
 WHERE state = $3 AND stripped = FALSE AND finished_at >= {cursor $2} AND finished_at < $1 ORDER BY finished_at LIMIT 1;
 
--- name: oldest_stored_of
+-- name: find_oldest_stored_of
 SELECT o.finished_at FROM (
     SELECT finished_at, consumer FROM inbox_stored FORCE INDEX (inbox_stored_finished)
     WHERE state = $3 AND stripped = FALSE AND finished_at >= {cursor $2} AND finished_at < $1 ORDER BY finished_at LIMIT 1000) AS o
 WHERE {is_listed $4} ORDER BY o.finished_at LIMIT 1;
 
--- name: oldest_failure
+-- name: find_oldest_failure
 SELECT last_failed_at FROM inbox_failures FORCE INDEX (inbox_failures_age)
 WHERE last_failed_at >= {cursor $2} AND last_failed_at < $1 ORDER BY last_failed_at LIMIT 1;
 
--- name: oldest_outbox
+-- name: find_oldest_outbox_row
 SELECT finished_at FROM outbox_messages FORCE INDEX (outbox_messages_finished)
 WHERE state = $3 AND finished_at >= {cursor $2} AND finished_at < $1 ORDER BY finished_at LIMIT 1;

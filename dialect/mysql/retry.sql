@@ -33,7 +33,7 @@ inbox_stored
 --   $13  source or NULL
 --   $14  occurrence time in microseconds since the Unix epoch, or NULL
 --   $15  digest or NULL
--- name: postpone
+-- name: upsert_retry
 {alone};
 UPDATE inbox_stored AS o FORCE INDEX (inbox_stored_id)
 SET o.state = 'accepted', {unleased}, o.last_error = $6, o.rejections = $7, o.due_at = {now} + $11
@@ -52,7 +52,7 @@ SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $10, {now} + $11, $12, 
 --   $3  error text
 --   $4  number of failed deliveries
 --   $5  backoff in microseconds
--- name: postpone_again
+-- name: back_off_claimed
 SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
 UPDATE inbox_stored AS o FORCE INDEX (PRIMARY)
 SET o.state = 'accepted', {unleased}, o.last_error = $3, o.rejections = $4, o.due_at = {now} + $5
@@ -62,7 +62,7 @@ WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 -- none. It searches both the retry queue and the main queue of the consumer.
 --
 -- Arguments: $1 retry queue name, $2 ordering key.
--- name: postponed
+-- name: find_key_head
 {head};
 
 -- The body of postponed. If the first row in the main queue is scheduled and has never been claimed,
@@ -86,7 +86,7 @@ SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $
 -- are the rows with any other key. Otherwise they are the rows with the topic's key.
 --
 -- Arguments: $1 retry queue name, $2 ordering key, $3 topic, $4 the topic's ordering key.
--- name: topic_head
+-- name: find_topic_head
 SELECT COALESCE(({head}), ''),
        CASE WHEN CAST($2 AS BINARY) = CAST($4 AS BINARY) THEN COALESCE(({keyed lane < $4} LIMIT 1), ({keyed lane > $4} LIMIT 1))
             ELSE ({keyed lane = $4} LIMIT 1) END IS NOT NULL;
@@ -96,7 +96,7 @@ SELECT COALESCE(({head}), ''),
 -- start at 1, and can repeat.
 --
 -- Arguments: $1 retry queue name, $2 consumer, $3 JSON array of ordering keys, $4 JSON array of IDs.
--- name: find_stored
+-- name: find_stored_keys_and_ids
 SELECT g.n, 0 FROM JSON_TABLE($3, '$[*]' COLUMNS (n FOR ORDINALITY, k VARBINARY(255) PATH '$')) AS g
 WHERE COALESCE((SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $1 AND lane = g.k LIMIT 1),
                (SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_order) WHERE consumer = $2 AND lane = g.k LIMIT 1)) IS NOT NULL
@@ -145,7 +145,7 @@ UPDATE inbox_stored SET ordering_key = NULL, lane = NULL WHERE seq = @inbox_held
 --   $7  idempotency key or NULL
 --   $8  ordering key
 --   $9  digest or NULL
--- name: behind
+-- name: insert_blocked
 {alone};
 {number};
 INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, lane, digest)
@@ -155,13 +155,13 @@ SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $8, $9 {unless_kept};
 -- longer current is kept.
 --
 -- Arguments: $1 JSON array of {seq, lease_token}.
--- name: retried
+-- name: delete_leased_retries
 DELETE o FROM {leases} {row inbox_stored} WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
 -- Arguments: $1 queue name, $2 message ID.
--- name: unpostpone
+-- name: delete_stored_row_by_id
 SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone FROM inbox_stored FORCE INDEX (inbox_stored_id) WHERE consumer = $1 AND message_id = $2;
 DELETE o FROM {seqs @inbox_gone} {row inbox_stored} WHERE o.consumer = $1 AND o.message_id = $2;
 
@@ -190,7 +190,7 @@ DELETE o FROM {seqs @inbox_gone} {row inbox_stored} WHERE o.consumer = $1 AND o.
 --   - A main queue with at most 1,000 failed rows (k.few) is read from the index of those rows, which
 --     is not in sequence order. In any other main queue, a page passes over the rows that have not
 --     failed.
--- name: list_postponed
+-- name: list_retrying
 {whole} WITH near AS (
     SELECT o.seq FROM (SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq > $6 ORDER BY seq LIMIT $7) AS g {row inbox_stored}
     WHERE o.state IN ('accepted', 'leased') AND (LENGTH($2) = 0 OR {owner o.consumer} = $2) AND {retrying}
@@ -220,7 +220,7 @@ ORDER BY o.seq;
 -- part: last_failure
 (SELECT f.last_failed_at FROM inbox_failures AS f FORCE INDEX (PRIMARY) WHERE f.consumer = {owner o.consumer} AND f.message_id = o.message_id)
 
--- Whether list_postponed returns the unfinished row o, if it selects the row's consumer.
+-- Whether list_retrying returns the unfinished row o, if it selects the row's consumer.
 -- part: retrying
 (LENGTH(o.last_error) >= 0 OR {is_retry_queue o.consumer}) AND (LENGTH($9) = 0 OR o.tenant_id = $9)
     AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR LOCATE($4, o.last_error) > 0) AND ($5 = 0 OR {last_failure} <= {now} - $5)

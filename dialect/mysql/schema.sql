@@ -1,7 +1,7 @@
 -- Statements that check the library's tables at startup, for MySQL and MariaDB. The PostgreSQL file
 -- documents their results.
 
--- name: version
+-- name: read_schema_version
 SELECT max(version) FROM inbox_schema;
 
 -- The catalog hides a table on which the user has no privilege, and does not show DELETE. The library
@@ -9,7 +9,7 @@ SELECT max(version) FROM inbox_schema;
 -- the connection's quoted database.
 --
 -- The catalog's columns have several collations, which a UNION could not combine without the casts.
--- name: inspect
+-- name: inspect_tables
 SELECT CAST('' AS BINARY), 'role', CAST(CONCAT(
     '`', REPLACE(LEFT(CURRENT_USER(), CHAR_LENGTH(CURRENT_USER()) - LOCATE('@', REVERSE(CURRENT_USER()))), '`', '``'),
     '`@`', SUBSTRING_INDEX(CURRENT_USER(), '@', -1), '`') AS BINARY)

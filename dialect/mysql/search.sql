@@ -23,12 +23,12 @@ COALESCE(LENGTH(o.payload) + LENGTH(o.metadata), 0)
 -- part: contents
 COALESCE(o.topic, ''), COALESCE(o.message_id, ''), COALESCE(o.state, ''), COALESCE(o.last_error, ''), COALESCE(o.metadata, ''), o.payload
 
--- name: inbox_contents
+-- name: read_inbox_contents
 {within_bytes inbox_stored}
 {select_deep} g.seq, COALESCE(o.consumer, ''), {contents}
 FROM g LEFT JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
 
--- name: outbox_contents
+-- name: read_outbox_contents
 {within_bytes outbox_messages}
 {select_deep} g.seq, '', {contents}
 FROM g LEFT JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
@@ -37,7 +37,7 @@ FROM g LEFT JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
 -- part: progress
 o.rejections, COALESCE(o.last_error, ''), CASE WHEN {1} THEN COALESCE(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL, o.tenant_id
 
--- name: inbox_newest
+-- name: list_inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,
        CASE WHEN o.state NOT IN ('processed', 'canceled')
                  AND (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({owner o.consumer}, o.message_id) AND {same_message o}) = 'p'
@@ -45,9 +45,9 @@ SELECT o.seq, o.consumer, o.topic, o.message_id,
        {progress NOT o.stripped}
 FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq < $1 ORDER BY o.seq DESC LIMIT $2;
 
--- name: outbox_newest
+-- name: list_outbox_newest
 SELECT o.seq, '', o.topic, o.message_id, o.state, {progress true}
 FROM outbox_messages AS o FORCE INDEX (PRIMARY) WHERE o.seq < $1 ORDER BY o.seq DESC LIMIT $2;
 
--- name: clock
+-- name: read_clock
 SELECT {now};

@@ -14,7 +14,7 @@ WHERE e.lane = o.lane ORDER BY e.lane, e.seq LIMIT 1
 -- of a paused backlog does not count; see rowformat.BacklogKey.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: inbox_blocked
+-- name: list_inbox_blocked
 SELECT o.seq FROM {seqs $1} {row inbox_stored}
 WHERE LEFT(o.lane, 19) <> '(paused backlog of ' AND (
     (SELECT e.seq {inbox_head o.consumer}) < o.seq
@@ -23,7 +23,7 @@ WHERE LEFT(o.lane, 19) <> '(paused backlog of ' AND (
                     ELSE e.seq < o.seq OR e.state = 'leased' OR o.attempt = 0 AND o.due_at > e.due_at END
         {inbox_head {other_queue o.consumer}}));
 
--- name: outbox_blocked
+-- name: list_outbox_blocked
 SELECT o.seq FROM {seqs $1} {row outbox_messages}
 WHERE (SELECT e.seq {outbox_head}) < o.seq;
 
@@ -36,23 +36,23 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
 -- Returns one page of the stored inbox messages, in any state.
 --
 -- Arguments: $1 sequence number after which the page starts, $2 page size.
--- name: inbox_page
+-- name: list_inbox_page
 {select_stored} FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq > $1 ORDER BY o.seq LIMIT $2;
 
 -- Arguments: $1 JSON array of sequence numbers.
--- name: inbox_rows
+-- name: list_inbox_by_number
 {select_stored} FROM {seqs $1} {row inbox_stored} ORDER BY o.seq;
 
 -- Returns the sequence numbers of the rows in the state $1, which is 'accepted' or 'leased'.
--- name: inbox_unfinished
+-- name: list_inbox_in_state
 SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = $1;
 
 -- Returns the sequence numbers of the canceled rows.
--- name: inbox_canceled
+-- name: list_inbox_canceled
 SELECT seq FROM inbox_stored FORCE INDEX (inbox_stored_finished) WHERE state = 'canceled';
 
 -- Returns the sequence numbers of the rows that may be the originals of edited messages.
--- name: inbox_originals
+-- name: list_inbox_originals
 {whole} {select_deep} o.seq FROM (SELECT consumer FROM {queues} WHERE consumer LIKE '% (as it was %') AS q
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = q.consumer;
 
@@ -60,7 +60,7 @@ STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = q.
 -- That message has an inbox row, or is in the retry queue.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: inbox_displaced
+-- name: list_inbox_displaced
 SELECT o.seq FROM {seqs $1} {row inbox_stored}
 WHERE (o.state = 'dead' OR {is_retry_queue o.consumer})
   AND COALESCE(

@@ -68,7 +68,7 @@ COALESCE(g.seq, {first} + g.n)
 -- library splits a large list of messages across several INSERT statements.
 --
 -- Arguments: $1 how many numbers to reserve.
--- name: reserve
+-- name: reserve_numbers
 {reserve};
 
 -- Stores messages for a consumer to handle later. Each gets a deduplication record in
@@ -93,7 +93,7 @@ COALESCE(g.seq, {first} + g.n)
 -- @inbox_dead lists the positions of the messages that have dead rows, in the form of @inbox_skipped.
 -- That read locks, so it omits a row that was discarded after the snapshot. It also omits a row that
 -- has died again since, because the library would not see a dead hook that committed then.
--- name: append
+-- name: append_hex
 {number}, @inbox_rows = $2;
 {whole} SELECT CAST(JSON_ARRAYAGG(JSON_ARRAY(g.n)) AS BINARY) INTO @inbox_skipped FROM {ids @inbox_rows}
 WHERE {taken $3, g.id} IS NOT NULL
@@ -137,8 +137,8 @@ WHERE {is_new};
 --
 -- The first three steps find, lock and delete matching inbox rows whose lease has expired, so that
 -- the next append can accept those messages. Rows that another transaction has locked are skipped.
--- The other dialects do this in before_find.
--- name: find
+-- The other dialects do this in delete_expired_inbox_rows.
+-- name: find_duplicates
 {whole} SELECT {as_messages} INTO @inbox_gone FROM (
     SELECT i.consumer, i.message_id FROM {ids $1}
     STRAIGHT_JOIN inbox_messages AS i FORCE INDEX (PRIMARY) ON i.consumer = $2 AND i.message_id = g.id
@@ -220,7 +220,7 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
       WHERE {is_retry_queue $11} AND consumer = {owner $11} AND state = 'accepted' AND due_at <= {now} ORDER BY due_at {1}, seq {1} LIMIT $7))
 
 -- See claimable in postgres/stored.sql. It ignores $2.
--- name: claimable
+-- name: has_claimable_rows
 SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
     (SELECT 1 AS free FROM inbox_stored AS o FORCE INDEX (inbox_stored_due)
      WHERE o.consumer = $3 AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= {now}
@@ -233,7 +233,7 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
 -- Arguments: $1 JSON array of {seq, lease_token, delay}.
--- name: release
+-- name: release_claims
 {release};
 
 -- Sets leases to expire the given duration from now. Only rows whose lease token is still current
@@ -245,7 +245,7 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
 --
 -- A row that is locked by its handler's open transaction is skipped. That lock already keeps other
 -- claims away, and the renewal must not wait for it.
--- name: renew
+-- name: renew_claims
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_held FROM (
     SELECT o.seq FROM {leases} {row inbox_stored} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o} SKIP LOCKED) AS held;
 UPDATE {seqs @inbox_held} {row inbox_stored} SET o.lease_until = {now} + $2;
@@ -259,7 +259,7 @@ SELECT g.seq FROM {seqs @inbox_held};
 --
 -- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
 -- handler enforces the attempt limit.
--- name: reject
+-- name: reject_claims
 {held};
 UPDATE {leases} {row inbox_stored}
 SET o.rejections = o.rejections + 1, o.last_error = g.error, o.state = 'accepted', {unleased}, o.due_at = {delayed}
@@ -270,5 +270,5 @@ WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 -- message is not counted if a later delivery of it was processed or accepted.
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 queue name.
--- name: stats
+-- name: count_backlog
 {stats {earliest}};

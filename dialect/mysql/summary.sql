@@ -3,7 +3,7 @@
 
 -- The index orders a topic's rows by due time only if they have no ordering key. The walk over the
 -- topics works like consumers_in in planner.sql.
--- name: backlog
+-- name: list_overdue_topics
 {whole} WITH RECURSIVE walk (previous, name, n) AS (
     SELECT MIN(topic), MIN(topic), 1 FROM outbox_messages FORCE INDEX (outbox_messages_topic)
     UNION ALL
@@ -27,7 +27,7 @@ WHERE state = 'pending' AND due_at <= {now} GROUP BY topic, head;
 -- part: topics_after
 {anew '' AS nothing} STRAIGHT_JOIN outbox_messages FORCE INDEX (outbox_messages_topic) ON topic > CONCAT({1}, a.nothing)
 
--- name: last_published
+-- name: read_last_published
 SELECT MAX(finished_at) FROM (
     SELECT finished_at, attempt FROM outbox_messages FORCE INDEX (outbox_messages_finished)
     WHERE state = 'forwarded' AND finished_at <= {now} ORDER BY finished_at DESC, seq DESC LIMIT $1) AS o

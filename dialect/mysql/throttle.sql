@@ -2,19 +2,19 @@
 -- arguments and results.
 
 -- The tables are created before the indexes.
--- name: installed
+-- name: is_installed
 SELECT COUNT(*) = 3 {indexes_of inbox_stored}
    AND index_name IN ({name_of inbox_stored_time}, {name_of inbox_stored_tenant_due}, {name_of inbox_stored_tenant_key});
 
--- name: lock
+-- name: lock_throttle
 INSERT INTO inbox_stored_throttles (consumer) VALUES ($1) ON DUPLICATE KEY UPDATE used = used;
 SELECT used, started_at, spare_workers, last_tenant, limit_name, limited_at, {now}, '' FROM inbox_stored_throttles WHERE consumer = $1;
 
--- name: save
+-- name: save_throttle
 UPDATE inbox_stored_throttles SET used = $2, started_at = $3, spare_workers = $4, last_tenant = $5, limit_name = $6, limited_at = $7
 WHERE consumer = $1;
 
--- name: rates
+-- name: list_rates
 SELECT r.tenant_id, r.used, r.started_at FROM JSON_TABLE($2, '$[*]' COLUMNS (tenant VARBINARY(255) PATH '$')) AS g
 STRAIGHT_JOIN inbox_stored_rates AS r FORCE INDEX (PRIMARY) ON r.tenant_id = g.tenant AND r.consumer = $1;
 
@@ -55,11 +55,11 @@ FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE {1} ORDER BY e.lan
 -- part: without_mrr
 /*M! SET STATEMENT optimizer_switch = 'mrr=off', max_recursive_iterations = 100000000 FOR */
 
--- name: leases
+-- name: list_leases
 SELECT seq, tenant_id, lease_owner, consumer = $1 AND lease_until < $2 FROM inbox_stored FORCE INDEX (inbox_stored_tenant_due)
 WHERE consumer IN ($1, {other_queue $1}) AND state = 'leased';
 
--- name: tenants
+-- name: list_tenants
 {without_mrr} WITH RECURSIVE walk (tenant, n) AS (
     SELECT (SELECT o.tenant_id {by_due} AND o.tenant_id >= $3 ORDER BY o.tenant_id LIMIT 1), 1
     UNION ALL
@@ -71,18 +71,18 @@ WHERE consumer IN ($1, {other_queue $1}) AND state = 'leased';
          OR (SELECT 1 {by_due} AND o.tenant_id = walk.tenant AND o.due_at <= $2 AND {is_first} LIMIT 1) IS NOT NULL)
 FROM walk WHERE tenant IS NOT NULL ORDER BY n;
 
--- name: newest
+-- name: list_newest
 SELECT o.tenant_id, {is_first} FROM inbox_stored AS o FORCE INDEX (inbox_stored_time)
 WHERE o.consumer = $1 AND o.state = 'accepted' AND o.due_at <= $2 ORDER BY o.due_at DESC, o.seq DESC LIMIT $3;
 
--- name: oldest
+-- name: list_oldest
 SELECT o.seq, {is_first} {by_due} AND o.tenant_id = $3 AND o.due_at <= $2 ORDER BY o.due_at, o.seq LIMIT $4;
 
 -- part: by_key
 FROM inbox_stored AS o FORCE INDEX (inbox_stored_tenant_key) WHERE o.consumer = $1 AND o.state = 'accepted' AND o.tenant_id = $3
 
 -- The scan includes the empty ordering key if $5 is empty; see claim in parts.sql.
--- name: heads
+-- name: list_heads
 {without_mrr} WITH RECURSIVE walk (lane, n) AS (
     SELECT (SELECT o.ordering_key {by_key} AND o.ordering_key >= CONCAT($5, IF(LENGTH($5) = 0, '', 0x00)) ORDER BY o.ordering_key LIMIT 1), 1
     UNION ALL
@@ -97,7 +97,7 @@ FROM inbox_stored AS o FORCE INDEX (inbox_stored_tenant_key) WHERE o.consumer = 
     FROM (SELECT lane, n, (SELECT e.seq {head e.consumer = $1 AND e.lane = walk.lane}) AS seq FROM walk LIMIT $4) AS g {row inbox_stored}) AS found
 ORDER BY due_at, seq;
 
--- name: lease
+-- name: claim_rows
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_held FROM (
     SELECT o.seq FROM {seqs $3} {row inbox_stored}
     WHERE o.consumer = $1 AND o.state = $4 AND COALESCE(o.lease_until, o.due_at) <= $2 {lock o} SKIP LOCKED) AS held;

@@ -7,7 +7,7 @@
 --
 -- Arguments: $1 a JSON array of {box, name, processed, failed, dead, age}, with at most one entry per
 -- box and name. age is the number of microseconds since the counts were taken.
--- name: add
+-- name: add_counts
 INSERT INTO inbox_schema_activity AS a (box, minutes, minute_at, name, processed, failed, dead, active_at)
 SELECT g.box, p.minutes, to_timestamp(floor(extract(epoch FROM t.at) / (60 * p.minutes)) * 60 * p.minutes), g.name,
        g.processed, g.failed, g.dead, t.at
@@ -23,7 +23,7 @@ SET processed = a.processed + excluded.processed, failed = a.failed + excluded.f
 -- last activity.
 --
 -- Arguments: $1 box, $2 length of a period in minutes (1 or 60), $3 number of periods.
--- name: read
+-- name: read_counts
 SELECT name, (floor(extract(epoch FROM now()) / (60 * minutes)) - floor(extract(epoch FROM minute_at) / (60 * minutes)))::bigint,
        processed, failed, dead, NULL::bigint
 FROM inbox_schema_activity

@@ -4,7 +4,7 @@
 -- avoid waiting for locks. The box is 'inbox' or 'outbox', and the name is a consumer or topic.
 
 -- Fails instead of waiting if the table is locked, for example by VACUUM FULL.
--- name: before_record
+-- name: lock_attempts_table
 LOCK TABLE inbox_schema_attempts IN ROW EXCLUSIVE MODE NOWAIT;
 
 -- Locks a row of inbox_stored and returns it if the lease is still held. Returns no row if another
@@ -20,7 +20,7 @@ SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND lease_token = $2::text A
 -- different messages abort each other. The purge then deletes the excess entries when they expire.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 attempt number, $4 tenant, $5 error, $6 entries to keep.
--- name: record
+-- name: insert_inbox_attempt
 WITH added AS (
     INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
     VALUES ('inbox', $1::text, $2::text, clock_timestamp(), $3::int, $4::text, $5::text)
@@ -33,7 +33,7 @@ OFFSET $6::int - 1 LIMIT 1;
 -- ID of the messages that may now have too many entries.
 --
 -- Arguments: $1 JSON array of sequence numbers, $2 entries to keep.
--- name: record_rejections
+-- name: insert_outbox_attempts
 WITH added AS (
     INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
     SELECT 'outbox', topic, message_id, clock_timestamp(), rejections, tenant_id, last_error FROM outbox_messages
@@ -46,7 +46,7 @@ WHERE (SELECT count(*) FROM inbox_schema_attempts AS a WHERE a.box = 'outbox' AN
 -- Deletes all but the newest entries of messages. Locked entries are skipped.
 --
 -- Arguments: $1 box, $2 JSON array of {name, id}, $3 entries to keep.
--- name: trim
+-- name: trim_attempts
 DELETE FROM inbox_schema_attempts
 WHERE ctid = ANY (ARRAY(
     SELECT ctid FROM inbox_schema_attempts
@@ -59,6 +59,6 @@ WHERE ctid = ANY (ARRAY(
 -- Returns the attempt number, time and error of a message's entries, newest first.
 --
 -- Arguments: $1 box, $2 name, $3 message ID, $4 maximum number of entries.
--- name: read
+-- name: list_attempts
 SELECT attempt, (extract(epoch FROM failed_at) * 1000000)::bigint, error_text FROM inbox_schema_attempts
 WHERE box = $1::text AND name = $2::text AND message_id BETWEEN $3::text AND $3::text ORDER BY message_id DESC, failed_at DESC LIMIT $4::int;

@@ -15,12 +15,12 @@
 -- oldest due message; and whether the scan of messages with an ordering key reached the limit. A
 -- consumer that appears only in inbox_messages gets a row with zero counts.
 --
--- The console uses the second count only to learn whether inbox_delayed, which reads 1,000 rows, has
+-- The console uses the second count only to learn whether count_inbox_delayed, which reads 1,000 rows, has
 -- missed any. That count therefore stops at 1,001 messages without an ordering key.
 --
 -- Each count has an ORDER BY, which makes the planner use the index. With only a LIMIT, it expects
 -- to find enough rows early in a sequential scan, and may then read the whole table for each queue.
--- name: inbox_overview
+-- name: count_inbox_unfinished
 SELECT k.consumer, free.due + keyed.due, free.later + keyed.later, free.leased + keyed.leased,
        (extract(epoch FROM greatest(least(free.since, keyed.since), '0001-01-01')) * 1000000)::bigint, keyed.looked >= $1::int
 FROM ({consumers_of inbox_stored} UNION {consumers_of inbox_messages}) AS k
@@ -40,8 +40,8 @@ CROSS JOIN LATERAL (
           ORDER BY o.ordering_key, o.seq LIMIT $1::int) AS c) AS keyed;
 
 -- Counts the due, not yet due and leased outbox messages for the console. It returns one row with
--- the columns of inbox_overview, except for the queue name.
--- name: outbox_overview
+-- the columns of count_inbox_unfinished, except for the queue name.
+-- name: count_outbox_unfinished
 WITH keyed AS MATERIALIZED (
     SELECT state, due_at FROM outbox_messages
     WHERE state IN ('pending', 'leased') AND ordering_key IS NOT NULL ORDER BY ordering_key, seq LIMIT $1::int
@@ -61,7 +61,7 @@ SELECT (SELECT count(*) FROM (SELECT FROM outbox_messages WHERE state = 'pending
 -- scheduled messages (which have never failed), the number of retrying messages, and how many of
 -- the retrying messages have no row in inbox_failures (0 for a retry queue). Per queue, it examines
 -- up to $1 messages with an ordering key and up to $1 without.
--- name: inbox_delayed
+-- name: count_inbox_delayed
 SELECT k.consumer, n.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
     SELECT count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
            count(*) FILTER (WHERE rejections > 0 AND NOT ({is_retry_queue k.consumer}) AND NOT EXISTS (
@@ -74,9 +74,9 @@ SELECT k.consumer, n.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL 
         WHERE state = 'accepted' AND due_at > statement_timestamp()) AS c) AS n;
 
 -- Counts the outbox messages that are not yet due. It returns one row with the columns of
--- inbox_delayed: an empty consumer, the number of scheduled messages, the number of retrying
+-- count_inbox_delayed: an empty consumer, the number of scheduled messages, the number of retrying
 -- messages, and 0. The last column applies only to the inbox.
--- name: outbox_delayed
+-- name: count_outbox_delayed
 SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0), 0 FROM (
     SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > statement_timestamp()
                    ORDER BY o.due_at, o.seq LIMIT $1::int) AS free
@@ -104,7 +104,7 @@ seq, topic, message_id, state, rejections, last_error, finished_at, erased_at, t
 --
 -- $1 state, $2 consumer or '', $3 topic or '', $4 error substring or '', $5 minimum age in
 -- microseconds, $6 and $7 cursor (time and sequence number), $8 scan limit.
--- name: inbox_finished
+-- name: list_inbox_finished
 WITH looked AS MATERIALIZED (
     {finished_before SELECT consumer, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE state = $1::text AND NOT stripped}
     UNION ALL
@@ -124,14 +124,14 @@ ORDER BY at DESC, seq DESC;
 -- the index on the due time. In each queue, it examines at most 10,000 running messages with an
 -- ordering key, and as many without.
 --
--- Returns the columns of inbox_finished, with the due time instead of the finish time. A retrying
+-- Returns the columns of list_inbox_finished, with the due time instead of the finish time. A retrying
 -- message that has a row in inbox_failures is returned with the state 'recorded' instead of its
 -- stored state, 'accepted'.
 --
 -- $1 state, $2 consumer or '', $3 topic or '', $4 error substring or '', $5 true for messages that
 -- are not yet due and false for due messages, $6 and $7 cursor (time and sequence number), $8 scan
 -- limit, $9 name suffix of retry queues, or '' to skip them.
--- name: inbox_open
+-- name: list_inbox_unfinished
 WITH looked AS MATERIALIZED (
     SELECT o.* FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
         (SELECT s.consumer, {open_columns} FROM inbox_stored AS s
@@ -194,13 +194,13 @@ looked AS MATERIALIZED (
 -- Lists the failure records of messages that are not processed, latest failure first. The record of a
 -- processed ID is listed if a different message with that ID awaits a retry.
 --
--- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
+-- Returns the columns of list_inbox_finished, with the time of the last failure instead of the finish
 -- time. If the message is awaiting a retry in inbox_stored, its sequence number and tenant are returned,
 -- and its due time instead of the lease expiry. Otherwise they are 0, '' and NULL.
 --
 -- $1 consumer or '', $2 topic or '', $3 error substring or '', $4 minimum age in microseconds, $5
 -- to $7 cursor (time, consumer and message ID), $8 scan limit.
--- name: inbox_failed
+-- name: list_inbox_failing
 WITH rest AS NOT MATERIALIZED (
     SELECT consumer, topic, message_id, attempts, last_error, last_failed_at FROM inbox_failures
     WHERE last_failed_at <= 'epoch'::timestamptz + $5::bigint * interval '1 microsecond'
@@ -220,10 +220,10 @@ UNION ALL
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
 -- Lists the inbox rows of messages processed in the last 24 hours, newest first. The columns are
--- those of inbox_finished, without a number, topic or error. The state is 'handled' or 'canceled'. A
+-- those of list_inbox_finished, without a number, topic or error. The state is 'handled' or 'canceled'. A
 -- cancellation or erasure is recorded in the stored message, which can be in either of the consumer's queues.
 -- Arguments: $1 consumer or '', $2 to $4 cursor (time, consumer and message ID), $5 scan limit.
--- name: inbox_handled
+-- name: list_inbox_processed
 WITH rest AS NOT MATERIALIZED (
     SELECT consumer, message_id, recorded_at, tenant_id FROM inbox_messages
     WHERE state = 'p' AND recorded_at > statement_timestamp() - interval '24 hours' AND recorded_at <= 'epoch'::timestamptz + $2::bigint * interval '1 microsecond'
@@ -243,7 +243,7 @@ ORDER BY at DESC, consumer DESC, message_id DESC;
 -- Returns one stored message in any state. Arguments: $1 sequence number, $2 whether to include the
 -- payload. A stripped row has no finish time here, because it may only record the erasure of a message
 -- that was never stored.
--- name: inbox_row
+-- name: read_inbox_message
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
        o.erased_at IS NOT NULL, o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
@@ -251,10 +251,10 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
        CASE WHEN NOT o.stripped THEN (extract(epoch FROM o.finished_at) * 1000000)::bigint END, octet_length(o.payload), CASE WHEN $2::boolean THEN o.payload END
 FROM inbox_stored AS o WHERE o.seq = $1::bigint;
 
--- Lists dead, or published and canceled, outbox messages, newest first. The statements outbox_finished,
--- outbox_open and outbox_row have the same arguments and columns as their inbox_ counterparts. The
+-- Lists dead, or published and canceled, outbox messages, newest first. The statements list_outbox_finished,
+-- list_outbox_unfinished and read_outbox_message have the same arguments and columns as their inbox_ counterparts. The
 -- consumer column is empty, because outbox messages have no consumer.
--- name: outbox_finished
+-- name: list_outbox_finished
 WITH looked AS MATERIALIZED (
     {finished_before SELECT {finished_columns} FROM outbox_messages WHERE state = $1::text}
     UNION ALL
@@ -268,7 +268,7 @@ UNION ALL
 (SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL, false, '' FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, seq DESC;
 
--- name: outbox_open
+-- name: list_outbox_unfinished
 WITH looked AS MATERIALIZED (
     SELECT * FROM (
         (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until, tenant_id FROM outbox_messages
@@ -295,7 +295,7 @@ UNION ALL
  FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at, seq;
 
--- name: outbox_row
+-- name: read_outbox_message
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
        o.erased_at IS NOT NULL, o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
@@ -304,10 +304,10 @@ SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_
 FROM outbox_messages AS o WHERE o.seq = $1::bigint;
 
 -- Returns the highest sequence number in inbox_stored, or 0 if the table is empty.
--- name: inbox_last
+-- name: read_inbox_last_number
 SELECT coalesce((SELECT seq FROM inbox_stored ORDER BY seq DESC LIMIT 1), 0);
 
--- name: outbox_last
+-- name: read_outbox_last_number
 SELECT coalesce((SELECT seq FROM outbox_messages ORDER BY seq DESC LIMIT 1), 0);
 
 -- part: preview_fits
@@ -324,14 +324,14 @@ o.topic, o.message_id, octet_length(o.payload), {preview_fits},
 --
 -- $1 JSON array of sequence numbers, $2 number of payload bytes to return, $3 size limit in bytes,
 -- $4 whether to return the metadata, which must then be within the size limit too.
--- name: inbox_previews
+-- name: read_inbox_previews
 SELECT o.seq, o.consumer, {preview}
 FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
 
--- name: outbox_previews
+-- name: read_outbox_previews
 SELECT o.seq, '', {preview}
 FROM outbox_messages AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
 
 -- Returns the first topic of the outbox that does not sort before $1.
--- name: outbox_next_topic
+-- name: find_next_outbox_topic
 SELECT topic FROM outbox_messages WHERE topic >= $1::text ORDER BY topic LIMIT 1;

@@ -18,18 +18,18 @@ SELECT c.oid FROM pg_catalog.pg_class AS c WHERE {own_table}
     WHERE v.oid = to_regclass('inbox_schema');
 
 -- Returns the name and schema of each of the library's tables.
--- name: tables
+-- name: list_tables
 SELECT c.relname::text, n.nspname::text
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE {own_table};
 
 -- Returns the server's version text, by which the library recognizes unsupported engines. Those
 -- engines must be able to run this statement. Citus is an extension, which version() does not show.
--- name: server_version
+-- name: read_server_version
 SELECT version() || CASE WHEN EXISTS (SELECT 1 FROM pg_catalog.pg_extension WHERE extname = 'citus') THEN ' with Citus' ELSE '' END;
 
 -- Returns the names of up to five tables that Citus distributes, or an empty text. It runs only on Citus.
--- name: distributed_tables
+-- name: list_distributed_tables
 SELECT coalesce(string_agg(name, ', ' ORDER BY name), '')
 FROM (SELECT logicalrelid::text AS name FROM pg_dist_partition ORDER BY 1 LIMIT 5) AS distributed;
 
@@ -41,7 +41,7 @@ FROM (SELECT logicalrelid::text AS name FROM pg_dist_partition ORDER BY 1 LIMIT 
 --
 -- Unlike warnings, it reads only the catalog, because a policy can make a query of its table fail.
 -- It omits partitions, whose policies do not apply to a query of the partitioned table.
--- name: row_security
+-- name: list_row_security_tables
 SELECT quote_ident(current_user), format('%I.%I', n.nspname, c.relname), c.relname::text
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
 WHERE c.oid = ANY (ARRAY({all_tables})) AND row_security_active(c.oid) AND EXISTS (
@@ -61,7 +61,7 @@ ORDER BY n.nspname, c.relname;
 -- startup and rejects the check "durability". `watermill-inbox check` prints them.
 --
 -- It reads only the catalog, so that it works for a role that may use only the inbox or the outbox.
--- name: warnings
+-- name: list_warnings
 WITH own AS (
     SELECT c.oid, c.relkind, c.relpersistence, format('%I.%I', n.nspname, c.relname) AS name
     FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
@@ -110,7 +110,7 @@ GROUP BY c.relname HAVING count(*) > 1;
 -- PostgreSQL reports no last value for a sequence that has not been used since it was created or
 -- restarted, so the check calls nextval on such a sequence. It skips partitioned tables, which may
 -- have no index for finding the highest seq quickly.
--- name: sequence_warnings
+-- name: list_sequence_warnings
 SELECT 'sequence', format('the sequence %s is behind the highest seq in its table, so inserting new messages can fail until the sequence catches up', q.name),
        format('as the owner of the sequence, run: SELECT setval(%L, %s)', q.name, q.greatest)
 FROM (SELECT pg_get_serial_sequence('outbox_messages', 'seq') AS name, (SELECT max(seq) FROM outbox_messages) AS greatest
@@ -125,7 +125,7 @@ WHERE CASE WHEN q.greatest > 0 AND {may_use_sequence q.name} AND NOT pg_is_in_re
 -- router does not log them.
 --
 -- The access check includes partitions, the migration tool's tables and privileges on single columns.
--- name: notices
+-- name: list_notices
 WITH own AS ({all_tables})
 SELECT 'access', format('in addition to the table owner and this role, %s may read messages or other data in the library''s tables, or write to them', string_agg(DISTINCT a.name, ', ' ORDER BY a.name)),
        format('the service''s role needs this access; to remove it from the others, omit that role and run as the table owner: REVOKE ALL ON %s FROM %s', string_agg(DISTINCT a.tab, ', ' ORDER BY a.tab), string_agg(DISTINCT a.name, ', ' ORDER BY a.name))

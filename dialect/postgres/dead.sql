@@ -14,7 +14,7 @@
 --
 -- Handler transactions never write inbox_failures, so this statement waits only briefly, for
 -- another update of the same failure record.
--- name: fail
+-- name: increment_failure_count
 INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error, must_run)
 VALUES ($1, $2, $3, greatest(1, $5::int), $4, $6::boolean)
 ON CONFLICT (consumer, message_id) DO UPDATE
@@ -24,37 +24,37 @@ RETURNING attempts;
 
 -- Decrements a message's failure count. The library may count a delivery as failed before the
 -- handler runs, so that a crash counts as an attempt. This statement takes that back if the
--- delivery should not count. It changes nothing if the count is 1 (see uncount_last).
+-- delivery should not count. It changes nothing if the count is 1 (see delete_failure_count_of_one).
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: uncount
+-- name: decrement_failure_count
 UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = $1 AND message_id = $2 AND attempts > 1;
 
 -- Deletes a message's failure record if its failure count is 1. This takes back a failure that was
 -- counted before the handler ran, in case of a crash, when the delivery ended without failing.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: uncount_last
+-- name: delete_failure_count_of_one
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2 AND attempts = 1;
 
 -- Returns a message's number of failed deliveries, or no row if it has no failure record. It can
 -- run in a handler's transaction, so it must not lock the record.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: failure_count
+-- name: read_failure_count
 SELECT attempts FROM inbox_failures, {by_index} WHERE consumer = $1 AND message_id BETWEEN $2 AND $2 ORDER BY message_id LIMIT 1;
 
 -- Returns had_success, which only an earlier release sets, or no row if the message has no failure record.
 -- It locks the record.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: had_success
+-- name: read_had_success
 SELECT had_success FROM inbox_failures WHERE consumer = $1 AND message_id = $2 FOR UPDATE;
 
 -- Deletes a message's failure record.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: forget
+-- name: delete_failure_count
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
 -- Returns the failure records of messages that are not processed, most recent failure first. A record
@@ -72,7 +72,7 @@ DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 --
 -- The records are read by age, unless the consumer has fewer than 1,000. For a consumer with more,
 -- the statement also reads the newer records of other consumers.
--- name: failures
+-- name: list_failures
 WITH few AS MATERIALIZED (
     SELECT * FROM inbox_failures WHERE $1::text <> '' AND consumer = $1::text ORDER BY message_id LIMIT 1000
 )
@@ -97,7 +97,7 @@ ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int;
 -- the begin statement inserted that row earlier in the same transaction.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: unstage
+-- name: delete_inbox_row
 DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
 -- Stores a message as dead. If the consumer already has a stored message with this ID, that row is
@@ -123,7 +123,7 @@ DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 -- unstage). This proves that the message is neither processed nor being handled, and blocks other
 -- deliveries until the commit. Overwriting is therefore safe: an existing stored row is either dead
 -- or left over from a message whose inbox row was purged.
--- name: bury
+-- name: upsert_dead_row
 INSERT INTO inbox_stored (consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id,
                           idempotency_key, finished_at, must_run, digest, ordering_key, content_type, source, occurred_at)
 VALUES ($1, $2, 'dead', $3, $4, $5, $6, $7, $8, $9, now(), true, CAST($10 AS bigint), $11::text, $12::text, $13::text,
@@ -137,7 +137,7 @@ SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata
 
 -- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
 -- the names of retry queues.
--- name: consumers
+-- name: list_queues
 SELECT consumer FROM {consumers_of inbox_stored} AS k;
 
 -- Returns one page of dead messages in sequence order. A dead message is omitted if a later delivery
@@ -189,8 +189,8 @@ ORDER BY o.seq
 --
 -- Arguments: $1 JSON array of sequence numbers, $2 lock wait timeout, such as '5000ms'.
 --
--- The dead rows stay locked for requeue_records, which follows in the same transaction.
--- name: replay_ledger
+-- The dead rows stay locked for replay_stored_rows, which follows in the same transaction.
+-- name: insert_replayed_inbox_rows
 WITH bound AS MATERIALIZED (
     SELECT {limit_lock_wait $2}
 ), dead AS MATERIALIZED (

@@ -4,7 +4,7 @@
 -- Returns the queue name, message ID, payload and metadata of a row that has content but no digest.
 --
 -- Arguments: $1 sequence number.
--- name: content_without_digest
+-- name: read_content_without_digest
 SELECT consumer, message_id, payload, metadata FROM inbox_stored WHERE seq = $1::bigint AND (digest IS NULL AND erased_at IS NULL AND NOT stripped) IS TRUE;
 
 -- Sets the digest of a locked row.

@@ -17,7 +17,7 @@
 --   $3  substring of the last error, or '' for any
 --   $4  minimum time since the message became dead, in microseconds
 --   $5  maximum number of rows to examine
--- name: dead_errors
+-- name: list_dead_errors
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, tenant_id, idempotency_key, digest, last_error, finished_at FROM inbox_stored
     WHERE state = 'dead' AND NOT stripped AND finished_at <= now() - $4::bigint * interval '1 microsecond'
@@ -32,7 +32,7 @@ SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= $5
 ORDER BY at DESC, 1;
 
 -- Returns the last errors of inbox messages that are not processed, and have a failure record or an
--- expired lease. The columns are those of dead_errors, with sequence number 0 and the actual times of
+-- expired lease. The columns are those of list_dead_errors, with sequence number 0 and the actual times of
 -- the first and last failure. The rows are unordered, and a message can have two.
 --
 -- Arguments:
@@ -41,7 +41,7 @@ ORDER BY at DESC, 1;
 --   $3  substring of the last error, or '' for any
 --   $4  minimum time since the last failure, in microseconds
 --   $5  maximum number of rows to examine, applied separately to failure records and expired leases
--- name: failing_errors
+-- name: list_failing_errors
 WITH failing AS MATERIALIZED (
     SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
     WHERE last_failed_at <= now() - $4::bigint * interval '1 microsecond' ORDER BY last_failed_at DESC LIMIT $5::int
@@ -71,7 +71,7 @@ CASE WHEN {only_waited s} THEN 'the lease expired before the delivery finished; 
 -- Returns the sequence number and the number of expired leases of each given row that has had any.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: expired_leases
+-- name: count_expired_leases
 SELECT seq, expired_leases FROM inbox_stored
 WHERE seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND expired_leases IS NOT NULL;
 
@@ -81,7 +81,7 @@ WHERE seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint))
 -- nor a failure.
 --
 -- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
--- name: back_off
+-- name: back_off_expired_leases
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, error text)
 )
@@ -112,7 +112,7 @@ WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token
 --
 -- An extra row with a NULL error and the sequence number 1 means that an unfinished row has been
 -- attempted. Only such rows can have an outage error.
--- name: refused
+-- name: list_publish_errors
 WITH dead AS MATERIALIZED (
     SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since, attempt FROM outbox_messages
     WHERE state = 'dead' AND finished_at IS NOT NULL ORDER BY finished_at DESC, seq DESC LIMIT $4::int

@@ -2,10 +2,10 @@
 -- subscriber) as processed or dead, for PostgreSQL. The lease token acts as a
 -- fencing token: a process that has lost its lease cannot change the message.
 
--- name: before_fence
+-- name: use_indexes_to_mark_processed
 {while_small 48, ARRAY['inbox_messages', 'inbox_stored']};
 
--- name: before_fence_one
+-- name: use_indexes_to_mark_processed_one
 {while_small 10, ARRAY['inbox_messages', 'inbox_stored']};
 
 -- Marks accepted messages as processed, if their lease tokens are still current. It updates both
@@ -18,7 +18,7 @@
 -- over cannot commit the handler's writes. The rows stay locked until the transaction ends, and
 -- claims skip locked rows. The condition seq = ANY (ARRAY(…)) makes the planner use the primary
 -- key; see complete_claims in outbox.sql.
--- name: fence
+-- name: mark_processed
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
 ), handled AS (
@@ -40,12 +40,12 @@ SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled;
 -- server time, because it parses no JSON and needs no join for the lease token.
 --
 -- Arguments: $1 sequence number, $2 lease token.
--- name: fence_one
+-- name: mark_processed_one
 {fence_one};
 
--- Like fence_one. If it returns a row, it has also done the work of restore_settings in planner.sql,
+-- Like mark_processed_one. If it returns a row, it has also done the work of restore_settings in planner.sql,
 -- whose argument is $3.
--- name: fence_one_restoring
+-- name: mark_processed_one_restoring
 {fence_one}, string_to_array($3::text, ' ') AS s
 WHERE concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], true), set_config('enable_seqscan', s[3], true),
              set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true),
@@ -70,7 +70,7 @@ SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled
 -- Accept of the message is not treated as a duplicate.
 --
 -- Arguments: $1 sequence number, $2 lease token, $3 error text, $4 number of failed deliveries.
--- name: fence_bury
+-- name: mark_claimed_dead
 WITH buried AS (
     UPDATE inbox_stored
     SET state = 'dead', must_run = true, finished_at = now(), last_error = $3::text, rejections = $4::int, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -87,7 +87,7 @@ SELECT seq FROM buried;
 -- owner. Returns the sequence number, or no row if the lease token is no longer current.
 --
 -- Arguments: $1 sequence number, $2 lease token, $3 suffix.
--- name: start
+-- name: mark_started
 UPDATE inbox_stored SET lease_owner = replace(lease_owner, $3::text, '')
 WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
 RETURNING seq;

@@ -34,7 +34,7 @@ FROM {consumers_of inbox_failures} AS k CROSS JOIN LATERAL (
 ORDER BY 2, 4;
 
 -- Returns the names of the queues that have a row with a "reused-" ID.
--- name: reused_queues
+-- name: list_reused_queues
 SELECT k.consumer FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
     SELECT FROM inbox_stored WHERE consumer = k.consumer AND {is_reused} ORDER BY message_id LIMIT 1) AS o;
 
@@ -65,7 +65,7 @@ WHERE (message_id < $2::text OR message_id >= $3::text) AND strpos(metadata, $5:
 -- key.
 --
 -- Arguments: $1 tenant, $2 idempotency key.
--- name: find_holder
+-- name: find_inbox_rows_by_key
 SELECT k.consumer, found.message_id
 FROM {consumers_of inbox_messages} AS k CROSS JOIN LATERAL (SELECT * FROM {row_by_key m.consumer = k.consumer AND m.tenant_id = $1::text AND m.idempotency_key BETWEEN $2::text AND $2::text}) AS found
 ORDER BY 1;
@@ -80,7 +80,7 @@ ORDER BY 1;
 --   $4  suffix of retry queue names
 --
 -- The search is limited to $3 rows with the key.
--- name: find_former_holder
+-- name: find_stored_rows_by_key
 SELECT consumer, message_id FROM (
     SELECT o.* FROM unnest(ARRAY[false, true]) AS c(copy) CROSS JOIN LATERAL (
         SELECT * FROM inbox_stored AS o
@@ -94,7 +94,7 @@ ORDER BY seq LIMIT 100;
 -- rejections, last error, due time, finish time, lease expiry, current time and whether the row is erased.
 --
 -- Arguments: $1 message ID.
--- name: find_staged
+-- name: find_outbox_rows_by_id
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
@@ -103,10 +103,10 @@ FROM {topics_by message_id FROM outbox_messages} AS k CROSS JOIN LATERAL (
     SELECT * FROM outbox_messages WHERE topic = k.topic AND message_id = $1::text OFFSET 0) AS o
 ORDER BY 1, 4;
 
--- Returns the outbox row that has the given idempotency key, with the same columns as find_staged.
+-- Returns the outbox row that has the given idempotency key, with the same columns as find_outbox_rows_by_id.
 --
 -- Arguments: $1 tenant, $2 idempotency key.
--- name: find_staged_key
+-- name: find_outbox_row_by_key
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
        (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,

@@ -29,7 +29,7 @@
 --
 -- ON CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the
 -- transaction. The lookup omits row_by_id, whose extra subquery would be set up for every new message.
--- name: begin
+-- name: insert_inbox_row
 WITH {bound}, staged AS (
     INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, digest)
     SELECT $2, $3, $4, $5, CAST($6 AS bigint) FROM bound
@@ -52,7 +52,7 @@ FROM bound;
 -- The library runs this lookup when the begin statement could neither insert the inbox row nor see
 -- the conflicting row. That happens if the conflicting row was committed while begin waited for it,
 -- if it has the same idempotency key but a different message ID, or if it may be another message.
--- name: find_first
+-- name: find_inbox_row
 SELECT state::text, message_id, tenant_id, idempotency_key, digest FROM (
     SELECT state, message_id, tenant_id, idempotency_key, digest, false AS by_key FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2}
     UNION ALL
@@ -64,7 +64,7 @@ LIMIT 1;
 -- Returns the state of a message's inbox row, or no row if there is none.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: exists
+-- name: read_inbox_state
 SELECT state::text FROM {row_by_id m.consumer = $1 AND m.message_id BETWEEN $2 AND $2};
 
 -- Returns the sequence number, payload, metadata, tenant, idempotency key and digest of a dead message.
@@ -84,13 +84,13 @@ WHERE m.consumer = $1 AND m.tenant_id > '' AND m.idempotency_key IS NOT NULL
 ORDER BY m.tenant_id, m.idempotency_key LIMIT 1;
 
 -- Returns the isolation level of the current transaction.
--- name: isolation
+-- name: read_isolation_level
 SELECT current_setting('transaction_isolation');
 
 -- Checks inbox_messages for harmful schema changes: a missing unique index on the message ID, and
 -- idempotency keys that are unique only within a partition. Returns one row per problem, with its
 -- description and remedy. Users typically make these changes when they partition the table.
--- name: faults
+-- name: list_index_problems
 SELECT format('%s has no unique index on (consumer, message_id), so redelivered messages would be handled again; restore the primary key, and if the table is partitioned, partition it by consumer, not by time', c.oid::regclass)
 FROM pg_catalog.pg_class AS c
 WHERE c.oid = to_regclass('inbox_messages') AND c.relkind IN ('r', 'p') AND NOT EXISTS (
@@ -113,7 +113,7 @@ GROUP BY p.partrelid;
 -- has_own_rows returns false.
 --
 -- tgtype & 7 = 7 matches a BEFORE INSERT … FOR EACH ROW trigger; see pg_trigger.h.
--- name: redirecting_trigger
+-- name: find_redirecting_trigger
 SELECT format('%s has a trigger, %I, that redirects new rows to child tables, so every message would be treated as a duplicate; use PARTITION BY instead of inheritance', c.oid::regclass, t.tgname)
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_trigger AS t ON t.tgrelid = c.oid
 WHERE c.oid = to_regclass('inbox_messages') AND c.relkind = 'r' AND t.tgenabled <> 'D'

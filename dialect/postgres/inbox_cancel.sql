@@ -5,14 +5,14 @@
 -- Sets the transaction's lock timeout and returns the previous value.
 --
 -- Arguments: $1 timeout, such as '5000ms'.
--- name: lock_wait
+-- name: swap_lock_timeout
 WITH old AS MATERIALIZED (SELECT current_setting('lock_timeout') AS value)
 SELECT concat(value, left(set_config('lock_timeout', $1::text, true), 0)) FROM old;
 
 -- Locks a row and returns its metadata. It returns no row if the state has changed.
 --
 -- Arguments: $1 sequence number, $2 expected state.
--- name: lock
+-- name: lock_row_in_state
 SELECT metadata FROM inbox_stored WHERE seq = $1::bigint AND state = $2::text FOR UPDATE;
 
 -- Ends the lease of a message that is claimed but has not started, and takes back the claim's count.
@@ -20,20 +20,20 @@ SELECT metadata FROM inbox_stored WHERE seq = $1::bigint AND state = $2::text FO
 -- locked, as it is by the transaction of its handler.
 --
 -- Arguments: $1 sequence number, $2 suffix.
--- name: unclaim
+-- name: release_unstarted_claim
 UPDATE inbox_stored SET state = 'accepted', attempt = attempt - 1, lease_token = NULL, lease_owner = NULL, lease_until = NULL
 WHERE seq = (SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND strpos(lease_owner, $2::text) > 0 FOR UPDATE SKIP LOCKED);
 
 -- Sets the due time of a locked row.
 --
 -- Arguments: $1 sequence number, $2 due time.
--- name: reschedule
+-- name: reschedule_stored_row
 UPDATE inbox_stored SET due_at = 'epoch'::timestamptz + $2::bigint * interval '1 microsecond' WHERE seq = $1::bigint;
 
 -- Cancels a locked row, ends its lease and moves it to its consumer's main queue.
 --
 -- Arguments: $1 sequence number, $2 consumer, $3 time of the cancellation.
--- name: cancel
+-- name: cancel_stored_row
 UPDATE inbox_stored
 SET consumer = $2::text, state = 'canceled', finished_at = 'epoch'::timestamptz + $3::bigint * interval '1 microsecond', rejections = 0,
     lease_token = NULL, lease_owner = NULL, lease_until = NULL, erased_at = NULL, stripped = false,
@@ -45,7 +45,7 @@ WHERE seq = $1::bigint;
 --
 -- Arguments: $1 consumer, $2 message ID, $3 expected state, $4 record time, $5 digest for a row
 -- that has none, or NULL.
--- name: record
+-- name: set_inbox_row_processed
 UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = 'epoch'::timestamptz + $4::bigint * interval '1 microsecond',
     digest = coalesce(digest, CAST($5 AS bigint))
 WHERE consumer = $1::text AND message_id = $2::text AND state::text = $3::text;

@@ -47,7 +47,7 @@ FROM inbox_messages AS m WHERE (m.consumer, m.message_id) > ($1::text, $2::text)
 ORDER BY m.consumer, m.message_id LIMIT $3::int;
 
 -- Returns the distinct consumers of inbox_messages.
--- name: inbox_consumers
+-- name: list_inbox_consumers
 SELECT consumer FROM {consumers_of inbox_messages} AS k;
 
 -- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
@@ -77,7 +77,7 @@ DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = $1::text AND me
 -- Removes the data of a locked row that is processed or canceled.
 --
 -- Arguments: $1 sequence number, $2 the editor's line for the original of an edited message, or NULL.
--- name: erase
+-- name: erase_stored_row
 UPDATE inbox_stored SET {erased}, last_error = $2::text WHERE seq = $1::bigint;
 
 -- part: erased
@@ -106,7 +106,7 @@ WHERE m.consumer = ANY (ARRAY[g.consumer]) AND m.message_id BETWEEN g.id AND g.i
 -- Returns a row's payload, which identifies the copy of an outbox message.
 --
 -- Arguments: $1 sequence number.
--- name: payload
+-- name: read_payload
 SELECT payload FROM inbox_stored WHERE seq = $1::bigint;
 
 -- The remaining statements erase a page of messages; see inboxstore/operator_erase_page.go.
@@ -169,7 +169,7 @@ SELECT seq, metadata FROM inbox_stored WHERE seq = ANY (ARRAY(SELECT json_array_
 -- Like record, for inbox rows without a lease. It sets no digest.
 --
 -- Arguments: $1 JSON array of {consumer, id}, $2 expected state, $3 record time.
--- name: record_listed
+-- name: set_listed_processed
 UPDATE inbox_messages AS m SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = 'epoch'::timestamptz + $3::bigint * interval '1 microsecond'
 FROM json_to_recordset($1::text::json) AS g(consumer text, id text)
 WHERE m.consumer = ANY (ARRAY[g.consumer]) AND m.message_id BETWEEN g.id AND g.id AND m.state::text = $2::text;

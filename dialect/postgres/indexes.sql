@@ -42,7 +42,7 @@ wanted AS MATERIALIZED (
 --
 -- An invalid index left by an interrupted build slows down writes and serves no query, so its DROP
 -- statement comes first.
--- name: missing_indexes
+-- name: list_missing_indexes
 WITH {indexes}, invalid AS (SELECT * FROM built WHERE own AND NOT indisvalid AND relkind = 'i'),
 held AS MATERIALIZED (
     SELECT l.relation FROM pg_catalog.pg_locks AS l JOIN pg_catalog.pg_database AS d ON d.oid = l.database AND d.datname = current_database()
@@ -65,7 +65,7 @@ FROM (
 ORDER BY place, 3, name;
 
 -- Returns the statements that drop the library's indexes, each with the number of its migration.
--- name: drop_indexes
+-- name: list_index_drops
 WITH {indexes}
 SELECT CASE relkind WHEN 'i' THEN format('DROP INDEX CONCURRENTLY IF EXISTS %s', identifier)
                     ELSE format('SET LOCAL lock_timeout = ''1s''; DROP INDEX IF EXISTS %s', identifier) END, migration

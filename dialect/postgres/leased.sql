@@ -3,7 +3,7 @@
 -- token. Leases expire by the database's clock.
 
 -- Runs before the statements that change one lease. The expire statement runs after use_indexes.
--- name: before_lease
+-- name: use_indexes_to_change_lease
 {while_small 10, ARRAY['inbox_messages']};
 
 -- Deletes inbox rows whose lease has expired and that have the given message ID or idempotency key,
@@ -20,7 +20,7 @@
 -- The expired row may belong to another message with the same idempotency key. It is deleted too,
 -- because it would otherwise block this message until the other message is redelivered. The lock
 -- wait is limited in the same way as in the begin statement of inbox.sql.
--- name: expire
+-- name: delete_expired_leases
 WITH {bound}, same AS MATERIALIZED (
     SELECT consumer, message_id, state, lease_until FROM {row_by_id m.consumer = $2::text AND m.message_id BETWEEN $3::text AND $3::text}
     UNION ALL
@@ -39,7 +39,7 @@ SELECT (SELECT count(*) FROM expired),
 -- Puts a lease on the inbox row that the begin statement has inserted in this transaction.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 lease token, $4 lease duration in microseconds.
--- name: lease
+-- name: acquire_lease
 UPDATE inbox_messages
 SET state = 'l', receipt = $3, lease_until = clock_timestamp() + $4 * interval '1 microsecond'
 WHERE consumer = $1 AND message_id = $2;

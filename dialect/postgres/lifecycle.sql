@@ -5,15 +5,15 @@
 -- Returns the sequence number and state of a stored message, or no row if there is none.
 --
 -- Arguments: $1 queue name, $2 message ID.
--- name: find_record
+-- name: find_stored_row
 SELECT seq, state FROM inbox_stored WHERE consumer = $1::text AND message_id = $2::text;
 
 -- Returns a stored message without locking it.
 --
--- Columns: those of lock_record, the payload, and the due time in microseconds since the Unix epoch.
+-- Columns: those of lock_stored_row, the payload, and the due time in microseconds since the Unix epoch.
 --
 -- Arguments: $1 sequence number.
--- name: read_record
+-- name: read_stored_row
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0),
        payload, (extract(epoch FROM least(greatest(due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint
 FROM inbox_stored WHERE seq = $1::bigint;
@@ -35,7 +35,7 @@ FROM inbox_stored WHERE seq = $1::bigint;
 -- deliveries. The count is therefore skipped if the retry's row version has not been updated or
 -- deleted, which means that xmax is 0 or equals xmin. A claim or renewal locks the row before
 -- updating it, which leaves xmax = xmin on the new version.
--- name: retry_leased
+-- name: is_retry_leased
 SELECT 1 FROM (SELECT o.message_id, o.lease_token, o.xmax = '0'::xid OR o.xmax = o.xmin AS unchanged FROM inbox_stored AS o, {by_index}
                WHERE o.seq BETWEEN $3::bigint AND $3::bigint ORDER BY o.seq LIMIT 1) AS retry
 WHERE message_id = $2::text AND lease_token = $4::text AND CASE WHEN unchanged THEN true ELSE (
@@ -51,14 +51,14 @@ WHERE message_id = $2::text AND lease_token = $4::text AND CASE WHEN unchanged T
 -- Arguments:
 --   $1  sequence number
 --   $2  the caller's lease token, or '' to require that the row has no unexpired lease
--- name: lock_record
+-- name: lock_stored_row
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0)
 FROM inbox_stored
 WHERE seq = $1::bigint AND (lease_token = $2::text OR $2::text = '' AND (state <> 'leased' OR lease_until < now()))
 FOR UPDATE;
 
 -- Updates a row of inbox_stored and clears its lease. The caller first checks the lease with
--- lock_record, in the same transaction.
+-- lock_stored_row, in the same transaction.
 --
 -- Arguments:
 --   $1  sequence number
@@ -71,7 +71,7 @@ FOR UPDATE;
 --   $8  number of failed deliveries
 --   $9  delay until the message is due, in microseconds
 --   $10 digest or NULL
--- name: update_record
+-- name: update_stored_row
 UPDATE inbox_stored
 SET consumer = $2::text, state = $3::text, tenant_id = $4::text, idempotency_key = $5::text, metadata = $6::text,
     last_error = $7::text, rejections = $8::int, due_at = now() + $9::bigint * interval '1 microsecond',
@@ -94,7 +94,7 @@ WHERE consumer = $1::text AND message_id = $2::text AND NOT must_run AND ($3::te
 -- Returns the microseconds since a message's first failure, or no row if it has no failure record.
 --
 -- Arguments: $1 consumer, $2 message ID.
--- name: failing_for
+-- name: read_failing_duration
 SELECT (extract(epoch FROM now() - first_failed_at) * 1000000)::bigint FROM inbox_failures WHERE consumer = $1::text AND message_id = $2::text;
 
 -- Counts a consumer's messages that were stored by Accept, have failed and await another delivery.
@@ -169,23 +169,23 @@ SELECT message_id, metadata FROM inbox_stored WHERE consumer = $1::text AND mess
 SELECT seq, state, payload, metadata FROM {stored_by_id s.consumer = $1::text AND s.message_id BETWEEN $2::text AND $2::text}
 WHERE state NOT IN ('processed', 'canceled');
 
--- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_record first.
+-- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_stored_row first.
 -- It runs in the transaction of an intake.
 --
 -- Arguments: $1 sequence number, $2 message ID, $3 metadata, $4 error text or NULL.
--- name: relabel_record
+-- name: relabel_stored_row
 UPDATE inbox_stored SET message_id = $2::text, metadata = $3::text, last_error = $4::text WHERE seq = $1::bigint;
 
--- Deletes a stored message. The caller runs lock_record first.
+-- Deletes a stored message. The caller runs lock_stored_row first.
 --
 -- Arguments: $1 sequence number.
--- name: delete_record
+-- name: delete_stored_row
 DELETE FROM inbox_stored WHERE seq = $1::bigint;
 
--- Gives a stored message another ID or digest. The caller runs lock_record first.
+-- Gives a stored message another ID or digest. The caller runs lock_stored_row first.
 --
 -- Arguments: $1 sequence number, $2 message ID, $3 idempotency key or NULL, $4 metadata, $5 error text, $6 digest.
--- name: move_record
+-- name: set_stored_identity
 UPDATE inbox_stored
 SET message_id = $2::text, idempotency_key = $3::text, metadata = $4::text, last_error = $5::text, digest = CAST($6 AS bigint)
 WHERE seq = $1::bigint;

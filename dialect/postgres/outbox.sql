@@ -14,14 +14,14 @@
 -- library splits a large list of messages across several INSERT statements.
 --
 -- Arguments: $1 how many numbers to reserve.
--- name: reserve
+-- name: reserve_numbers
 SELECT nextval((SELECT pg_get_serial_sequence('outbox_messages', 'seq'))::regclass)
 FROM generate_series(1, $1::bigint);
 
 -- Reports whether outbox_messages has nothing that could make an insert depend on the transaction's
 -- settings, and whether the role can use its sequence. The migrations create 25 columns and one check
 -- constraint, and only constant defaults.
--- name: unmodified
+-- name: is_table_unmodified
 SELECT c.relkind = 'r' AND NOT c.relrowsecurity AND c.relchecks = 1
    AND (SELECT count(*) FROM pg_catalog.pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped) = 25
    AND NOT EXISTS (SELECT FROM pg_catalog.pg_trigger WHERE tgrelid = c.oid)
@@ -33,12 +33,12 @@ WHERE c.oid = to_regclass('outbox_messages');
 
 -- Returns the sequence number that this session drew last. It runs after reserve, in the same
 -- transaction, to find out whether the transaction has inserted a message since then.
--- name: last_number
+-- name: read_last_number
 SELECT currval(pg_get_serial_sequence('outbox_messages', 'seq')::regclass);
 
 -- Reports whether the sequence of outbox_messages is behind the highest sequence number in the
 -- table. This happens after the data is moved by logical replication.
--- name: behind
+-- name: is_sequence_behind
 SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('outbox_messages', 'seq')::regclass), 0) < max(seq) FROM outbox_messages;
 
 -- Inserts messages into the outbox, skipping each message whose topic and ID, or whose tenant and
@@ -104,7 +104,7 @@ FROM (SELECT json_agg(json_build_array(seq, topic, message_id,
 --   $11  due time or NULL
 --   $12  payload
 --
--- MySQL has append_one instead. Its $7 is the payload in hexadecimal, and its $8 to $12
+-- MySQL has append_one_hex instead. Its $7 is the payload in hexadecimal, and its $8 to $12
 -- are $7 to $11 of this statement.
 -- name: append_one_binary
 WITH {bound}, staged AS (
@@ -134,7 +134,7 @@ FROM bound;
 --
 -- This is a separate statement because the snapshot of the insert does not show a row that was
 -- committed while the insert waited.
--- name: find
+-- name: find_duplicates
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source,
        (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint, (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
@@ -152,7 +152,7 @@ CROSS JOIN LATERAL (
 ) AS o;
 
 -- Sets the planner options for the claim that follows in the same transaction.
--- name: before_claim
+-- name: use_indexes_to_claim
 SELECT {use_indexes};
 
 -- Leases due rows, preferring the oldest, and returns them in no particular order. Rows are added
@@ -255,7 +255,7 @@ SELECT CASE WHEN more OR found.seq IS DISTINCT FROM claimed.seq THEN '+' END, cl
 -- Serializable, it reads nothing, because its predicate locks would abort the application's transactions.
 --
 -- Arguments: $1 and $2 are $8 and $11 of claim_marked.
--- name: claimable
+-- name: has_claimable_rows
 SELECT CASE WHEN current_setting('transaction_isolation') = 'serializable' THEN true ELSE (
     SELECT count(*) >= 32 OR bool_or(free) IS TRUE
     FROM ((SELECT true AS free FROM outbox_messages AS o, {by_index} {due_from $1} LIMIT 1)
@@ -430,8 +430,8 @@ topics AS MATERIALIZED (SELECT topic FROM {topics_by num_nulls(ordering_key) FRO
 -- can be blocked, which claim_topics detects. The second column is the lowest sequence number among the
 -- unfinished rows that were examined. A result row with a NULL key carries only that column.
 --
--- MySQL and SQLite have claimable_keys instead, which has neither $4 nor the second column.
--- name: claimable_keys_marked
+-- MySQL and SQLite have list_claimable_keys instead, which has neither $4 nor the second column.
+-- name: list_claimable_keys_marked
 WITH {patterns $1}, {topics}, few AS MATERIALIZED (
     SELECT d.* FROM topics AS t CROSS JOIN LATERAL (
         SELECT o.ordering_key FROM outbox_messages AS o
@@ -510,7 +510,7 @@ scan AS MATERIALIZED (
 )
 
 -- Returns the current time.
--- name: clock
+-- name: read_clock
 SELECT (extract(epoch FROM now()) * 1000000)::bigint;
 
 -- Marks leased rows as published. Only rows whose lease token is still current are affected, and
@@ -598,7 +598,7 @@ RETURNING o.seq
 -- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
 -- publisher and its claim must not count, and absent otherwise. "error" is present if the publish has
 -- failed without a rejection. It becomes the outage error of a row that has no rejections.
--- name: release
+-- name: release_claims
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, unused int, error text)
 )
@@ -621,7 +621,7 @@ g.error IS NOT NULL AND o.rejections = 0
 -- Arguments:
 --   $1  JSON array of {seq, lease_token}
 --   $2  lease duration in microseconds
--- name: renew
+-- name: renew_claims
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
 )
@@ -641,7 +641,7 @@ RETURNING o.seq;
 --
 -- Arguments: $1 JSON array of {seq, lease_token, delay, error, held, allowed, unclassified}.
 -- "unclassified" is 1 if the publisher did not say that the message was at fault, and absent otherwise.
--- name: reject
+-- name: reject_claims
 WITH l AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS r(
         seq bigint, lease_token text, delay bigint, error text, held boolean, allowed bigint, unclassified int)
@@ -668,7 +668,7 @@ RETURNING o.seq;
 --
 -- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
 -- time.
--- name: outage_errors
+-- name: list_outage_errors
 SELECT seq, topic, message_id, outage_error, (extract(epoch FROM outage_since) * 1000000)::bigint,
        (extract(epoch FROM outage_seen_at) * 1000000)::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint
 FROM outbox_messages WHERE outage_error IS NOT NULL ORDER BY seq DESC LIMIT $1::int;
@@ -677,7 +677,7 @@ FROM outbox_messages WHERE outage_error IS NOT NULL ORDER BY seq DESC LIMIT $1::
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds.
--- name: stats
+-- name: count_backlog
 {stats SELECT due_at FROM outbox_messages AS o WHERE state = 'pending' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1};
 
 -- The body of stats. {1} selects the earliest due time of the rows with an ordering key.
@@ -714,7 +714,7 @@ SELECT (SELECT count(*) FROM free) + (SELECT count(*) FROM keyed WHERE state = '
 --
 -- Only the UNION branches for the requested state run. Requests for published rows or for any state
 -- read the table in sequence order, unless the topic has few rows.
--- name: list
+-- name: list_messages
 WITH {fit}, open AS (
     SELECT d.seq FROM (SELECT $3::text AS topic WHERE $3::text <> ''
                        UNION ALL
@@ -788,7 +788,7 @@ ORDER BY o.seq
 -- time as a later row of its key that is leased. Rows are locked in sequence order, so that
 -- concurrent requeues cannot deadlock. The UPDATE finds rows by physical location. A join on seq
 -- would scan the whole table for each row if many rows have become dead since the last ANALYZE.
--- name: requeue
+-- name: requeue_dead_rows
 WITH dead AS MATERIALIZED (
     SELECT o.seq, o.tableoid AS part, o.ctid AS place FROM outbox_messages AS o
     WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE
@@ -806,7 +806,7 @@ RETURNING o.seq;
 -- Deletes dead rows and returns their sequence numbers.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: discard
+-- name: discard_dead_rows
 WITH dead AS MATERIALIZED (
     SELECT o.tableoid AS part, o.ctid AS place FROM outbox_messages AS o
     WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) AND (o.state = 'dead') IS TRUE

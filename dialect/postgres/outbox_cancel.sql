@@ -18,7 +18,7 @@ o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements({1}::text::js
 -- Columns: sequence number, state, untried, ordering key, and the metadata if it may contain a delay.
 --
 -- Arguments: $1 topic, $2 message ID.
--- name: find
+-- name: read_outbox_state
 SELECT o.seq, o.state, {untried}, o.ordering_key,
        CASE WHEN o.metadata LIKE '%_watermill_delayed_until%' THEN o.metadata END
 FROM outbox_messages AS o
@@ -29,7 +29,7 @@ WHERE o.topic = $1::text AND o.message_id = $2::text;
 -- there is no result.
 --
 -- Arguments: $1 lock wait timeout, such as '5000ms', $2 sequence number.
--- name: cancel
+-- name: cancel_untried
 WITH {bound}, changed AS (
     UPDATE outbox_messages AS o
     SET state = 'canceled', finished_at = now()
@@ -42,7 +42,7 @@ SELECT (SELECT seq FROM changed), set_config('lock_timeout', before, true) FROM 
 --
 -- Further arguments: $3 due time, of which a past time means now, $4 metadata, or NULL to keep it,
 -- $5 an ordering key that the row loses, or ''.
--- name: reschedule
+-- name: reschedule_untried
 WITH {bound}, changed AS (
     UPDATE outbox_messages AS o
     SET due_at = greatest('epoch'::timestamptz + $3::bigint * interval '1 microsecond', now()), metadata = coalesce($4::text, o.metadata),
@@ -63,7 +63,7 @@ SELECT o.seq FROM outbox_messages AS o WHERE {listed $1} AND (o.state = 'forward
 -- Setting last_error keeps the rows from counting as untried.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: unpublish
+-- name: republish_rows
 UPDATE outbox_messages AS o
 SET state = 'pending', due_at = now(), attempt = 0, rejections = 0, unclassified = 0, finished_at = NULL,
     last_error = coalesce(o.last_error, '')

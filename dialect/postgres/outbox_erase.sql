@@ -18,31 +18,31 @@ o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements({1}::text::js
 -- Returns the last sequence number of a chunk of rows, or no row if the table ends before it.
 --
 -- Arguments: $1 sequence number after which the chunk starts, $2 chunk size minus 1.
--- name: chunk_end
+-- name: find_chunk_end
 SELECT seq FROM outbox_messages WHERE seq > $1::bigint ORDER BY seq LIMIT 1 OFFSET $2::int;
 
 -- Returns the sequence number and message ID of a tenant's rows in a chunk.
 --
 -- Arguments: $1 sequence number after which the chunk starts, $2 its last number, $3 tenant.
--- name: of_tenant
+-- name: list_rows_of_tenant
 SELECT seq, message_id FROM outbox_messages WHERE seq > $1::bigint AND seq <= $2::bigint AND tenant_id = $3::text ORDER BY seq;
 
 -- Locks rows in sequence order, and restores lock_timeout. The result is ignored.
 --
 -- Arguments: $1 lock wait timeout, such as '5000ms', $2 JSON array of sequence numbers.
--- name: lock
+-- name: lock_rows
 WITH {bound}
 SELECT n, set_config('lock_timeout', (SELECT before FROM bound), true)
 FROM (SELECT count(*) AS n FROM (SELECT o.seq FROM bound, outbox_messages AS o WHERE {listed $2} ORDER BY o.seq FOR UPDATE OF o) AS locked) AS counted;
 
 -- Columns: sequence number, topic, message ID, tenant, state, original and erased.
--- name: read
+-- name: read_rows
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, coalesce({original}, false), o.erased_at IS NOT NULL
 FROM outbox_messages AS o WHERE {listed $1};
 
 -- Removes the data of rows, and cancels those that are unfinished or dead. The last error becomes empty
 -- instead of NULL, because it proves that the message was passed to a publisher.
--- name: erase
+-- name: erase_rows
 UPDATE outbox_messages AS o
 SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL,
     last_error = CASE WHEN {original} THEN substr(o.last_error, 1, {newline}) WHEN o.last_error IS NOT NULL THEN '' END,
@@ -55,13 +55,13 @@ WHERE {listed $1};
 -- Returns the next topic that has recorded attempts, or no row.
 --
 -- Arguments: $1 the previous topic, or ''.
--- name: attempts_topic
+-- name: find_attempts_topic
 SELECT name FROM inbox_schema_attempts WHERE box = 'outbox' AND name > $1::text ORDER BY name LIMIT 1;
 
 -- Returns the first and last message ID of a chunk of a topic's attempts, or NULLs at the end.
 --
 -- Arguments: $1 topic, $2 message ID after which the chunk starts, $3 chunk size.
--- name: attempts_chunk
+-- name: find_attempts_chunk
 SELECT min(message_id), max(message_id) FROM (
     SELECT message_id FROM inbox_schema_attempts WHERE box = 'outbox' AND name = $1::text AND message_id > $2::text
     ORDER BY message_id LIMIT $3::int) AS chunk;
@@ -83,5 +83,5 @@ DELETE FROM inbox_schema_attempts WHERE {attempts};
 -- Returns the payloads of rows, which identify their copies in the inbox.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: payloads
+-- name: read_payloads
 SELECT o.seq, o.payload FROM outbox_messages AS o WHERE {listed $1};

@@ -140,7 +140,7 @@ coalesce({1}.lease_until, {1}.due_at)
 ({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')
 
 -- Arguments: $1 the previous settings, as use_indexes returned them. The result is ignored.
--- fence_one_restoring in fence.sql repeats this list.
+-- mark_processed_one_restoring in fence.sql repeats this list.
 -- name: restore_settings
 SELECT concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], true), set_config('enable_seqscan', s[3], true),
               set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true),

@@ -1,7 +1,7 @@
 -- The poll that the inbox subscribers of a process share, for PostgreSQL.
 
 -- Sets the planner options for the poll that follows in the same transaction.
--- name: before_poll
+-- name: use_indexes_to_poll
 SELECT {use_indexes};
 
 -- part: without_key
@@ -21,7 +21,7 @@ WHERE (SELECT o.due_at FROM inbox_stored AS o
 --
 -- A retry queue with any row that has an ordering key is always returned; see or_duplicate in
 -- stored.sql.
--- name: poll
+-- name: list_due_queues
 {without_key}
    OR (SELECT o.due_at <= now() OR {is_retry_queue g.queue} FROM inbox_stored AS o
        WHERE o.consumer = g.queue AND o.state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1)

@@ -51,7 +51,7 @@ WHERE m.ctid = o.place AND m.tableoid = o.part
 USING json_to_recordset($1::text::json) AS m(consumer text, id text, tenant_id text, idempotency_key text, digest bigint)
 WHERE o.consumer = ANY (ARRAY[{1}]) AND o.message_id BETWEEN m.id AND m.id
 
--- name: clock
+-- name: read_clock
 SELECT {micros now()};
 
 -- Deletes a chunk of processed inbox rows. Additional columns: consumer, message ID, tenant, idempotency
@@ -64,7 +64,7 @@ SELECT {micros now()};
 --     been stored before a middleware set its tenant.
 --   - That message has the row's message ID and is stored under the consumer's former name (see
 --     not_stored_formerly in parts.sql).
--- name: delete_inbox
+-- name: purge_inbox_rows
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM inbox_messages AS h
     WHERE state = 'p' AND recorded_at >= {cursor $3} AND recorded_at < {time $1} AND {key_unneeded} AND {not_stored_formerly}
@@ -86,7 +86,7 @@ WITH failed AS (
 DELETE FROM inbox_stored AS o {of_gone m.consumer} AND (o.stripped OR (o.state = 'dead' AND {same_message o})) IS TRUE;
 
 -- Locks the dead rows that delete_related has left, and returns their sequence numbers. It has the same argument.
--- name: remaining_dead
+-- name: lock_remaining_dead
 SELECT o.seq FROM json_to_recordset($1::text::json) AS m(consumer text, id text) CROSS JOIN LATERAL (
     SELECT s.seq FROM inbox_stored AS s, {by_index}
     WHERE s.consumer = m.consumer AND s.message_id BETWEEN m.id AND m.id AND (s.state = 'dead') IS TRUE
@@ -98,7 +98,7 @@ DELETE FROM inbox_stored AS o {of_gone {retry_queue m.consumer}} AND {same_messa
 
 -- Returns the queue name, ID and metadata of the dead rows and the rows of retry queues that may
 -- hold a message with another ID.
--- name: copies
+-- name: list_rows_with_other_id
 SELECT consumer, message_id, metadata FROM inbox_stored AS u
 WHERE {failed u} AND {other_id u} = ANY (ARRAY[true]) AND {unhandled} IS TRUE ORDER BY {other_id u}, idempotency_key;
 
@@ -106,11 +106,11 @@ WHERE {failed u} AND {other_id u} = ANY (ARRAY[true]) AND {unhandled} IS TRUE OR
 -- additional column is 1 if the message is canceled or erased and has an inbox row.
 --
 -- Arguments: $4 sequence number of the cursor, $5 state.
--- name: lock_stored
+-- name: lock_expired_stored
 {lock_stored_where true};
 
 -- Like lock_stored, for the consumers in $6, a JSON array.
--- name: lock_stored_of
+-- name: lock_expired_stored_of
 {lock_stored_where {is_listed $6}};
 
 -- part: lock_stored_where
@@ -130,7 +130,7 @@ ORDER BY o.finished_at, o.seq LIMIT $2::bigint FOR UPDATE OF o SKIP LOCKED
 -- Removes the content of rows that must keep recording a cancellation or an erasure. delete_related deletes them.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: strip
+-- name: strip_stored_rows
 UPDATE inbox_stored
 SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = NULL, stripped = true
 WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));
@@ -142,7 +142,7 @@ DELETE FROM inbox_stored WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json
 -- Deletes a chunk of stripped rows that have no inbox row.
 --
 -- Arguments: $4 sequence number of the cursor, $5 state.
--- name: delete_stripped
+-- name: purge_stripped
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM inbox_stored AS o
     WHERE state = $5::text AND stripped = true AND (finished_at, seq) >= ({cursor $3}, $4::bigint) AND finished_at < {time $1}
@@ -151,7 +151,7 @@ WITH old AS MATERIALIZED (
 )
 {delete_old inbox_stored} RETURNING {micros m.finished_at}, m.seq;
 
--- name: delete_failures
+-- name: purge_failures
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM inbox_failures WHERE last_failed_at >= {cursor $3} AND last_failed_at < {time $1}
     ORDER BY last_failed_at LIMIT $2::bigint FOR UPDATE SKIP LOCKED
@@ -159,7 +159,7 @@ WITH old AS MATERIALIZED (
 {delete_old inbox_failures} RETURNING {micros m.last_failed_at}, 0;
 
 -- Arguments: $4 sequence number of the cursor, $5 state.
--- name: delete_outbox
+-- name: purge_outbox_rows
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM outbox_messages
     WHERE state = $5::text AND (finished_at, seq) >= ({cursor $3}, $4::bigint) AND finished_at < {time $1}
@@ -168,7 +168,7 @@ WITH old AS MATERIALIZED (
 {delete_old outbox_messages} RETURNING {micros m.finished_at}, m.seq;
 
 -- Arguments: $4 box.
--- name: delete_attempts
+-- name: purge_attempts
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM inbox_schema_attempts
     WHERE failed_at >= {cursor $3} AND failed_at < {time $1} AND (box = $4::text) IS TRUE
@@ -179,7 +179,7 @@ WITH old AS MATERIALIZED (
 -- Deletes a chunk of activity counts, except those of each name's last active hour.
 --
 -- Arguments: $4 box, $5 length of the counts' period in minutes (1 or 60).
--- name: delete_counts
+-- name: purge_counts
 WITH latest AS MATERIALIZED (
     SELECT jsonb_object_agg(name, hour) AS hours FROM (
         SELECT name, {micros max(minute_at)} AS hour FROM inbox_schema_activity
@@ -193,7 +193,7 @@ WITH latest AS MATERIALIZED (
 {delete_old inbox_schema_activity} RETURNING {micros m.minute_at}, 0;
 
 -- Examines 1,000 expired inbox rows.
--- name: oldest_inbox
+-- name: find_oldest_inbox_row
 SELECT {micros h.recorded_at} FROM (
     SELECT recorded_at, consumer, message_id, idempotency_key FROM inbox_messages
     WHERE state = 'p' AND recorded_at >= {cursor $2} AND recorded_at < {time $1} ORDER BY recorded_at LIMIT 1000) AS h
@@ -202,24 +202,24 @@ WHERE {key_unneeded} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1;
 -- Stripped rows are ignored.
 --
 -- Arguments: $3 state.
--- name: oldest_stored
+-- name: find_oldest_stored
 SELECT {micros finished_at} FROM inbox_stored
 WHERE state = $3::text AND stripped = false AND finished_at >= {cursor $2} AND finished_at < {time $1}
 ORDER BY finished_at LIMIT 1;
 
--- Like oldest_stored, for the consumers in $4, a JSON array. It examines 1,000 expired rows.
--- name: oldest_stored_of
+-- Like find_oldest_stored, for the consumers in $4, a JSON array. It examines 1,000 expired rows.
+-- name: find_oldest_stored_of
 SELECT {micros o.finished_at} FROM (
     SELECT finished_at, consumer FROM inbox_stored
     WHERE state = $3::text AND stripped = false AND finished_at >= {cursor $2} AND finished_at < {time $1} ORDER BY finished_at LIMIT 1000) AS o
 WHERE {is_listed $4} ORDER BY o.finished_at LIMIT 1;
 
--- name: oldest_failure
+-- name: find_oldest_failure
 SELECT {micros last_failed_at} FROM inbox_failures WHERE last_failed_at >= {cursor $2} AND last_failed_at < {time $1}
 ORDER BY last_failed_at LIMIT 1;
 
 -- Arguments: $3 state.
--- name: oldest_outbox
+-- name: find_oldest_outbox_row
 SELECT {micros finished_at} FROM outbox_messages
 WHERE state = $3::text AND finished_at >= {cursor $2} AND finished_at < {time $1}
 ORDER BY finished_at LIMIT 1;

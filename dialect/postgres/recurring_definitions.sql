@@ -4,14 +4,14 @@
 -- Unix epoch.
 
 -- Returns the schedule's definition in each service.
--- name: definitions
+-- name: list_definitions
 SELECT name, cron, zone_hash, topic_hash, payload_hash, (extract(epoch FROM since) * 1000000)::bigint, COALESCE(metadata_hash, ''), new_service, program
 FROM outbox_messages_recurring WHERE schedule = $1::text ORDER BY name;
 
 -- Stores or replaces the schedule's definition in one service.
 --
 -- Further arguments: the columns that definitions returns.
--- name: define
+-- name: write_definition
 INSERT INTO outbox_messages_recurring (schedule, name, cron, zone_hash, topic_hash, payload_hash, since, metadata_hash, new_service, program)
 VALUES ($1::text, $2::text, $3::text, $4::text, $5::text, $6::text, 'epoch'::timestamptz + $7::bigint * interval '1 microsecond',
     $8::text, $9::boolean, $10::text)

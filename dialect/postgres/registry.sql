@@ -13,16 +13,16 @@ INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_st
 SELECT g.consumer, g.topic, g.program, g.router_name, g.at_start, g.retention, g.details, statement_timestamp()
 FROM json_to_recordset($1::text::json) AS g(consumer text, topic text, program text, router_name text, at_start boolean, retention bigint, details text)
 
--- name: read
+-- name: list_registrations
 {registrations} ORDER BY consumer, topic, program;
 
 -- Like read, for the unexpired registration with the longest retention.
--- name: longest
+-- name: find_longest_retention
 {registrations} AND NOT {is_expired} ORDER BY retention < 0 DESC, retention DESC, consumer, program LIMIT 1;
 
 -- Waits for the other transactions that write to the table. A missing row cannot be locked, so it inserts
 -- a placeholder with an empty consumer. The transaction must delete that with forget.
--- name: lock
+-- name: lock_registry
 INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, seen_at)
 VALUES ('', '', '', '', false, -1, statement_timestamp()) ON CONFLICT DO NOTHING;
 
@@ -30,17 +30,17 @@ VALUES ('', '', '', '', false, -1, statement_timestamp()) ON CONFLICT DO NOTHING
 -- name: clear_at_start
 UPDATE inbox_schema_consumers SET at_start = false WHERE program = $1::text AND router_name = $2::text AND at_start;
 
--- name: write
+-- name: write_registrations
 {insert_listed}
 ON CONFLICT (consumer, topic, program) DO UPDATE
 SET router_name = excluded.router_name, at_start = excluded.at_start, retention = excluded.retention, details = excluded.details, seen_at = excluded.seen_at;
 
 -- Like write, but an existing row keeps the facts of the latest startup.
--- name: renew
+-- name: renew_registrations
 {insert_listed}
 ON CONFLICT (consumer, topic, program) DO UPDATE SET retention = excluded.retention, details = excluded.details, seen_at = excluded.seen_at;
 
--- name: delete_expired
+-- name: delete_expired_registrations
 DELETE FROM inbox_schema_consumers WHERE {is_expired};
 
 -- Arguments: $1 consumer, $2 topic, $3 program, $4 time without a renewal, in microseconds.
@@ -49,13 +49,13 @@ DELETE FROM inbox_schema_consumers
 WHERE consumer = $1::text AND topic = $2::text AND program = $3::text AND seen_at < statement_timestamp() - $4::bigint * interval '1 microsecond';
 
 -- Arguments: $1 consumer.
--- name: forget
+-- name: delete_registrations
 DELETE FROM inbox_schema_consumers WHERE consumer = $1::text;
 
 -- Returns each consumer with an inbox row, whether it has the row of a message, and whether it has a rename marker.
 --
 -- Arguments: $1 message ID of the rename marker.
--- name: known_consumers
+-- name: list_known_consumers
 SELECT k.consumer,
        (SELECT m.message_id FROM inbox_messages AS m WHERE m.consumer = k.consumer AND m.message_id <> $1::text ORDER BY m.message_id LIMIT 1) IS NOT NULL,
        EXISTS (SELECT FROM {row_by_id m.consumer = k.consumer AND m.message_id BETWEEN $1::text AND $1::text})

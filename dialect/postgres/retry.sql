@@ -30,7 +30,7 @@
 --   $15  digest or NULL
 --
 -- The row usually exists, and an INSERT that conflicts would use up a sequence number.
--- name: postpone
+-- name: upsert_retry
 WITH updated AS (
     UPDATE inbox_stored
     SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -57,7 +57,7 @@ SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NU
 --   $3  error text
 --   $4  number of failed deliveries
 --   $5  backoff in microseconds
--- name: postpone_again
+-- name: back_off_claimed
 UPDATE inbox_stored
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = $3::text, rejections = $4::int,
     due_at = now() + $5::bigint * interval '1 microsecond'
@@ -71,7 +71,7 @@ RETURNING seq;
 --
 -- The key is compared with >= and <= instead of =, which keeps the planner on the ordering key
 -- index.
--- name: postponed
+-- name: find_key_head
 {head};
 
 -- The body of postponed. If the first row in the main queue is scheduled and has never been claimed,
@@ -100,7 +100,7 @@ ORDER BY ordering_key, seq
 -- are the rows with any other key. Otherwise they are the rows with the topic's key.
 --
 -- Arguments: $1 retry queue name, $2 ordering key, $3 topic, $4 the topic's ordering key.
--- name: topic_head
+-- name: find_topic_head
 SELECT coalesce(({head}), ''),
        CASE WHEN $2::text = $4::text
             THEN coalesce(({keyed ordering_key < $4::text} LIMIT 1), ({keyed ordering_key > $4::text} LIMIT 1))
@@ -111,7 +111,7 @@ SELECT coalesce(({head}), ''),
 -- start at 1, and can repeat.
 --
 -- Arguments: $1 retry queue name, $2 consumer, $3 JSON array of ordering keys, $4 JSON array of IDs.
--- name: find_stored
+-- name: find_stored_keys_and_ids
 SELECT g.n, 0::bigint
 FROM (VALUES ($1::text), ($2::text)) AS q(name), json_array_elements_text($3::text::json) WITH ORDINALITY AS g(key, n),
      LATERAL (SELECT FROM inbox_stored, {by_index}
@@ -163,7 +163,7 @@ WHERE consumer = $1::text AND message_id = $2::text AND left(ordering_key, lengt
 --   $7  idempotency key or NULL
 --   $8  ordering key
 --   $9  digest or NULL
--- name: behind
+-- name: insert_blocked
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, digest)
 VALUES ($1::text, $2::text, $3::text, $4::bytea, $5::text, $6::text, $7::text, $8::text, CAST($9 AS bigint))
 ON CONFLICT (consumer, message_id) DO NOTHING;
@@ -172,7 +172,7 @@ ON CONFLICT (consumer, message_id) DO NOTHING;
 -- longer current is kept.
 --
 -- Arguments: $1 JSON array of {seq, lease_token}.
--- name: retried
+-- name: delete_leased_retries
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
 )
@@ -182,7 +182,7 @@ WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token
 -- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
 -- Arguments: $1 queue name, $2 message ID.
--- name: unpostpone
+-- name: delete_stored_row_by_id
 DELETE FROM inbox_stored WHERE consumer = $1 AND message_id = $2;
 
 -- Returns one page of unfinished messages in sequence order: the messages in retry queues, and the
@@ -204,7 +204,7 @@ DELETE FROM inbox_stored WHERE consumer = $1 AND message_id = $2;
 --   $7  maximum number of rows to return
 --   $8  whether to return payloads
 --   $9  tenant, or '' for any
--- name: list_postponed
+-- name: list_retrying
 {waiting_page SELECT d.seq FROM (SELECT unnest(ARRAY[$2::text, $2::text || $1::text]) AS consumer WHERE $2::text <> ''
                                  UNION ALL
                                  SELECT consumer FROM {consumers_by state FROM inbox_stored AS o WHERE {failed o}} AS k WHERE $2::text = '') AS k

@@ -1,6 +1,6 @@
 -- Statements that check the library's tables at startup, for PostgreSQL.
 
--- name: version
+-- name: read_schema_version
 SELECT max(version) FROM inbox_schema;
 
 -- Returns facts about the library's tables. It reads only the catalog, so it needs no privileges. Each
@@ -14,7 +14,7 @@ SELECT max(version) FROM inbox_schema;
 --                  a missing privilege on another object, which that command needs on the table
 --
 -- An index is recognized as in indexes.sql.
--- name: inspect
+-- name: inspect_tables
 WITH RECURSIVE own AS MATERIALIZED (
     SELECT c.oid, c.relname::text COLLATE "default" AS name, w.indexes, n.oid AS schema_oid, quote_ident(n.nspname) COLLATE "default" AS schema
     FROM (VALUES ('inbox_messages', ARRAY['inbox_messages_handled']),

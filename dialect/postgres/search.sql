@@ -19,11 +19,11 @@ coalesce(o.topic, ''), coalesce(o.message_id, ''), coalesce(o.state, ''), coales
 -- All but the first are empty if the message does not exist.
 --
 -- Arguments: $1 JSON array of sequence numbers without spaces, $2 its length, $3 size in bytes.
--- name: inbox_contents
+-- name: read_inbox_contents
 SELECT g.seq, coalesce(o.consumer, ''), {contents}
 {within_bytes inbox_stored};
 
--- name: outbox_contents
+-- name: read_outbox_contents
 SELECT g.seq, '', {contents}
 {within_bytes outbox_messages};
 
@@ -34,11 +34,11 @@ o.rejections, coalesce(o.last_error, ''),
        NULL::bigint, o.erased_at IS NOT NULL, o.tenant_id
 
 -- Lists the stored messages in any state, highest number first. It returns the columns of
--- inbox_finished in console.sql, with the due time for an unfinished message, and no time for a stripped
+-- list_inbox_finished in console.sql, with the due time for an unfinished message, and no time for a stripped
 -- row. The state is 'processed' if another delivery of the message was processed.
 --
 -- Arguments: $1 sequence number before which the page starts, $2 page size.
--- name: inbox_newest
+-- name: list_inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,
        CASE WHEN o.state NOT IN ('processed', 'canceled')
                  AND (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id AND {same_message o}) = 'p'
@@ -46,10 +46,10 @@ SELECT o.seq, o.consumer, o.topic, o.message_id,
        {progress NOT o.stripped}
 FROM (SELECT * FROM inbox_stored WHERE seq < $1::bigint ORDER BY seq DESC LIMIT $2::int) AS o ORDER BY o.seq DESC;
 
--- name: outbox_newest
+-- name: list_outbox_newest
 SELECT o.seq, '', o.topic, o.message_id, o.state, {progress true}
 FROM outbox_messages AS o WHERE o.seq < $1::bigint ORDER BY o.seq DESC LIMIT $2::int;
 
 -- Returns the current time.
--- name: clock
+-- name: read_clock
 SELECT (extract(epoch FROM statement_timestamp()) * 1000000)::bigint;

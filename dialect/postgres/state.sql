@@ -16,7 +16,7 @@ ORDER BY e.ordering_key, e.seq LIMIT 1
 -- of a paused backlog does not count; see rowformat.BacklogKey.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: inbox_blocked
+-- name: list_inbox_blocked
 SELECT o.seq FROM inbox_stored AS o
 WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND left(o.ordering_key, 19) <> '(paused backlog of ' AND (
     (SELECT e.seq {inbox_head o.consumer}) < o.seq
@@ -25,7 +25,7 @@ WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint
                     ELSE e.seq < o.seq OR e.state = 'leased' OR o.attempt = 0 AND o.due_at > e.due_at END
         {inbox_head {other_queue o.consumer}}));
 
--- name: outbox_blocked
+-- name: list_outbox_blocked
 SELECT o.seq FROM outbox_messages AS o
 WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND (SELECT e.seq {outbox_head}) < o.seq;
 
@@ -39,15 +39,15 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
 -- Returns one page of the stored inbox messages, in any state.
 --
 -- Arguments: $1 sequence number after which the page starts, $2 page size.
--- name: inbox_page
+-- name: list_inbox_page
 {select_stored} FROM inbox_stored AS o WHERE o.seq > $1::bigint ORDER BY o.seq LIMIT $2::int;
 
 -- Arguments: $1 JSON array of sequence numbers.
--- name: inbox_rows
+-- name: list_inbox_by_number
 {select_stored} FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) ORDER BY o.seq;
 
 -- Returns the sequence numbers of the rows in the state $1, which is 'accepted' or 'leased'.
--- name: inbox_unfinished
+-- name: list_inbox_in_state
 SELECT o.seq FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
     (SELECT seq FROM inbox_stored WHERE consumer = k.consumer AND $1::text = 'accepted' AND state = 'accepted' AND ordering_key IS NULL ORDER BY due_at, seq)
     UNION ALL
@@ -57,11 +57,11 @@ SELECT o.seq FROM {consumers_of inbox_stored} AS k CROSS JOIN LATERAL (
      ORDER BY ordering_key, seq)) AS o;
 
 -- Returns the sequence numbers of the canceled rows.
--- name: inbox_canceled
+-- name: list_inbox_canceled
 SELECT seq FROM inbox_stored WHERE state = 'canceled' AND finished_at IS NOT NULL ORDER BY stripped, finished_at, seq;
 
 -- Returns the sequence numbers of the rows that may be the originals of edited messages.
--- name: inbox_originals
+-- name: list_inbox_originals
 SELECT o.seq FROM (SELECT consumer FROM {consumers_of inbox_stored} AS q WHERE consumer LIKE '% (as it was %' OFFSET 0) AS k
 CROSS JOIN LATERAL (SELECT seq FROM inbox_stored WHERE consumer = k.consumer ORDER BY message_id) AS o;
 
@@ -69,7 +69,7 @@ CROSS JOIN LATERAL (SELECT seq FROM inbox_stored WHERE consumer = k.consumer ORD
 -- That message has an inbox row, or is in the retry queue.
 --
 -- Arguments: $1 JSON array of sequence numbers.
--- name: inbox_displaced
+-- name: list_inbox_displaced
 SELECT o.seq FROM inbox_stored AS o
 WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND (o.state = 'dead' OR {is_retry_queue o.consumer}) IS TRUE
   AND coalesce(

@@ -10,13 +10,13 @@
 -- library splits a large list of messages across several INSERT statements.
 --
 -- Arguments: $1 how many numbers to reserve.
--- name: reserve
+-- name: reserve_numbers
 SELECT nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass)
 FROM generate_series(1, $1::bigint);
 
 -- Reports whether the sequence of inbox_stored is behind the highest sequence number in the table.
 -- This happens after the data is moved by logical replication.
--- name: behind
+-- name: is_sequence_behind
 SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('inbox_stored', 'seq')::regclass), 0) < max(seq) FROM inbox_stored;
 
 -- Stores messages for a consumer to handle later. Each gets a deduplication record in
@@ -122,7 +122,7 @@ ON CONFLICT (consumer, message_id) DO UPDATE
 -- Arguments:
 --   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
 --   $2  consumer
--- name: before_find
+-- name: delete_expired_inbox_rows
 WITH old AS MATERIALIZED (
     SELECT i.* FROM json_to_recordset($1::text::json) AS g(n bigint, topic text, id text, tenant text, key text)
     CROSS JOIN LATERAL (
@@ -151,7 +151,7 @@ WHERE EXISTS (SELECT FROM old) AND m.ctid = o.place AND m.tableoid = o.part;
 -- Arguments:
 --   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
 --   $2  consumer
--- name: find
+-- name: find_duplicates
 SELECT g.n, coalesce(o.seq, 0), coalesce(o.topic, ''), found.message_id, found.tenant_id, found.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source,
        (extract(epoch FROM CASE WHEN isfinite(o.occurred_at) THEN least(o.occurred_at, '9999-12-31') END) * 1000000)::bigint,
@@ -186,7 +186,7 @@ LEFT JOIN LATERAL (SELECT r.*) AS o ON r.erased_at IS NULL AND NOT r.stripped;
 ' (as it was 1)'
 
 -- Sets the planner options for the claim that follows in the same transaction.
--- name: before_claim
+-- name: use_indexes_to_claim
 SELECT {use_indexes};
 
 -- Preserves message order across a consumer's two queues, the main queue and the retry queue. It
@@ -278,8 +278,8 @@ WITH keyed AS MATERIALIZED (
             WHERE bytes_before < $10::bigint AND NOT EXISTS (SELECT FROM keyed)}
 SELECT (SELECT found FROM keyed), claimed.*, NULL::bigint FROM (SELECT) AS always LEFT JOIN claimed ON true;
 
--- Replaces before_claim for claim_keyless_one, which needs the settings only in a small table.
--- name: before_claim_one
+-- Replaces use_indexes_to_claim for claim_keyless_one, which needs the settings only in a small table.
+-- name: use_indexes_to_claim_one
 {while_small 10, ARRAY['inbox_stored']};
 
 -- A cheaper claim_keyless for the case that at most one row is due; see claim_marked_one in outbox.sql.
@@ -292,7 +292,7 @@ WITH found AS MATERIALIZED (
 SELECT CASE WHEN more THEN '+' END, claimed.*, NULL::bigint FROM found LEFT JOIN claimed ON true;
 
 -- See claimable in outbox.sql. $3 is the queue name. The library does not use it for a retry queue.
--- name: claimable
+-- name: has_claimable_rows
 SELECT CASE WHEN current_setting('transaction_isolation') = 'serializable' THEN true ELSE (SELECT count(*) >= 32 OR bool_or(free) IS TRUE FROM (
     ({due_where o.consumer = (SELECT $3::text) AND o.due_at >= (SELECT {earliest $1})} LIMIT 1)
     UNION ALL
@@ -423,7 +423,7 @@ UPDATE inbox_stored AS o
 --
 -- The condition seq = ANY (ARRAY(…)) makes the planner use the primary key, here and in the
 -- statements below; see complete_claims in outbox.sql.
--- name: release
+-- name: release_claims
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, unused int)
 )
@@ -443,7 +443,7 @@ RETURNING o.seq;
 --
 -- A row that is locked by its handler's open transaction is skipped. That lock already keeps other
 -- claims away, and the renewal must not wait for it.
--- name: renew
+-- name: renew_claims
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
 )
@@ -463,7 +463,7 @@ RETURNING seq;
 --
 -- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
 -- handler enforces the attempt limit.
--- name: reject
+-- name: reject_claims
 WITH g AS MATERIALIZED (
     SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, delay bigint, error text)
 )
@@ -480,7 +480,7 @@ RETURNING o.seq;
 -- message is not counted if a later delivery of it was processed or accepted.
 --
 -- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 queue name.
--- name: stats
+-- name: count_backlog
 WITH dead AS NOT MATERIALIZED (
     SELECT consumer, message_id, tenant_id, idempotency_key, digest FROM inbox_stored AS o
     WHERE o.consumer = $2::text AND o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq

@@ -6,7 +6,7 @@
 --
 -- Columns: topic, topic of the first unfinished row with the same ordering key, and the time since the
 -- due time in microseconds.
--- name: backlog
+-- name: list_overdue_topics
 WITH topics AS MATERIALIZED (
     SELECT topic FROM {topics_by num_nulls(ordering_key) FROM outbox_messages WHERE finished_at IS NULL AND lease_token IS NULL} AS o LIMIT $1::int
 )
@@ -32,7 +32,7 @@ WHERE state = 'pending' AND due_at <= statement_timestamp() GROUP BY topic, head
 
 -- Returns when a forwarder last published a row, in microseconds since the Unix epoch, or NULL. It
 -- examines $1 rows. A row without an attempt is the original of an edited message.
--- name: last_published
+-- name: read_last_published
 SELECT (extract(epoch FROM max(finished_at)) * 1000000)::bigint FROM (
     SELECT finished_at, attempt FROM outbox_messages WHERE state = 'forwarded' AND finished_at <= statement_timestamp()
     ORDER BY finished_at DESC, seq DESC LIMIT $1::int) AS o

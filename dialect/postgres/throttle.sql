@@ -2,7 +2,7 @@
 -- Times are microseconds since the Unix epoch.
 
 -- Reports whether the tables exist, and the indexes are valid on every partition.
--- name: installed
+-- name: is_installed
 WITH RECURSIVE tables(tab) AS (
     SELECT to_regclass('inbox_stored')::oid
     UNION ALL
@@ -15,7 +15,7 @@ SELECT to_regclass('inbox_stored_throttles') IS NOT NULL AND to_regclass('inbox_
         WHERE i.indrelid = t.tab AND i.indisvalid)), false)
 FROM tables AS t WHERE (SELECT relkind FROM pg_catalog.pg_class WHERE oid = t.tab) = 'r';
 
--- Reports whether the database sorts names as Go does, which the ranges of tenants_marked require.
+-- Reports whether the database sorts names as Go does, which the ranges of list_tenants_marked require.
 -- name: sorts_as_utf8
 SELECT current_setting('server_encoding') IN ('UTF8', 'SQL_ASCII', 'LATIN1');
 
@@ -29,7 +29,7 @@ FROM inbox_stored_rates AS r WHERE r.tenant_id = g.tenant AND r.consumer BETWEEN
 
 -- Locks and returns the row of the consumer $1, and the time after the wait for that lock. The last column is
 -- ignored. It changes the planner settings, and makes the server end the transaction of a frozen replica.
--- name: lock
+-- name: lock_throttle
 WITH found AS MATERIALIZED (
     SELECT t.* {consumer_row} FOR NO KEY UPDATE OF t
 ), created AS (
@@ -41,13 +41,13 @@ SELECT used, started_at, spare_workers, last_tenant, limit_name, limited_at, (da
 FROM (SELECT * FROM found UNION ALL SELECT * FROM created) AS locked;
 
 -- Updates the locked row of the consumer $1. The other arguments are the first columns of lock.
--- name: save
+-- name: save_throttle
 UPDATE inbox_stored_throttles
 SET used = $2::float8, started_at = $3::bigint, spare_workers = $4::int, last_tenant = $5::text, limit_name = $6::text, limited_at = $7::bigint
 WHERE ctid = (SELECT t.ctid {consumer_row}) AND (consumer = $1::text) IS TRUE;
 
 -- Returns the rates of the consumer $1 and the tenants in the JSON array $2.
--- name: rates
+-- name: list_rates
 SELECT r.* FROM json_array_elements_text($2::text::json) AS g(tenant), LATERAL (SELECT r.tenant_id, r.used, r.started_at {rate_row}) AS r;
 
 -- Arguments: $1 consumer, $2 current time, $3 JSON array of {tenant, used, expires}.
@@ -117,13 +117,13 @@ AND e.state IN ('accepted', 'leased') AND e.ordering_key BETWEEN {1} AND {1} ORD
 
 -- Returns the leased rows of both queues of a consumer: sequence number, tenant, lease owner, and whether
 -- the row is in the queue $1 and its lease has expired.
--- name: leases
+-- name: list_leases
 SELECT l.* FROM (VALUES ($1::text), ({other_queue $1::text})) AS q(name), LATERAL (
     {select_lease}
     WHERE o.consumer = q.name AND o.state = 'leased' AND o.finished_at IS NULL AND length(o.tenant_id) >= 0 ORDER BY o.tenant_id OFFSET 0) AS l;
 
 -- Like leases, but returns only the rows in the JSON array $3, and those whose lease ends after $4 unless that is NULL.
--- name: leases_marked
+-- name: list_leases_marked
 {select_lease} WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($3::text::json)::bigint))
   AND (o.consumer IN ($1::text, {other_queue $1::text}) AND o.state = 'leased' AND (o.lease_until > {at $4}) IS NOT TRUE) IS TRUE
 UNION ALL
@@ -140,7 +140,7 @@ SELECT o.seq, o.tenant_id, o.lease_owner, o.consumer = $1::text AND o.lease_unti
 --
 -- $3 is a JSON array of consecutive ranges of tenants; see tenantRange in package throttle. Sorting the result
 -- would read all ranges, so it relies on their order. For the statement tenants, $3 is the first name to list.
--- name: tenants_marked
+-- name: list_tenants_marked
 SELECT w.tenant_id, w.due_at <= {at $2} AND (w.ordering_key IS NULL OR (m.ready AND m.seq = w.seq) IS TRUE
     OR (SELECT true {from_first} ORDER BY o.due_at, o.seq OFFSET 16 LIMIT 1) IS TRUE
     OR (SELECT true {from_first} AND o.due_at <= {at $2} AND {is_first} ORDER BY o.due_at, o.seq LIMIT 1) IS TRUE), {mark_of w}
@@ -164,8 +164,8 @@ SELECT o.tenant_id, o.due_at, o.seq, o.ordering_key {by_due} AND {1} ORDER BY o.
 {first_row o.tenant_id > w.tenant_id AND o.due_at >= {marked_due m.others} AND {1}}
 
 -- Returns the tenants of the $3 unclaimed rows that became due last, newest first, whether each row can start,
--- and its mark. $4 is the due time of a mark. If $5 is true, a tenant with over 16 rows is not checked, as in tenants_marked.
--- name: newest_marked
+-- and its mark. $4 is the due time of a mark. If $5 is true, a tenant with over 16 rows is not checked, as in list_tenants_marked.
+-- name: list_newest_marked
 SELECT o.tenant_id, $5::boolean AND count(*) OVER (PARTITION BY o.tenant_id) > 16 OR {is_first}, {mark_of o} FROM (
     (SELECT seq, tenant_id, ordering_key, attempt, due_at FROM inbox_stored
      WHERE consumer = $1::text AND state = 'accepted' AND ordering_key IS NULL AND due_at BETWEEN {marked_due $4} AND {at $2}
@@ -179,7 +179,7 @@ ORDER BY o.due_at DESC, o.seq DESC LIMIT $3::int;
 -- Returns the $4 oldest due, unclaimed rows of the tenant $3, in order: sequence number, and whether the row can start.
 -- $5 and $6 are the mark. At most $7 rows with an ordering key count as able to start, because each such check
 -- passes the finished rows of its key.
--- name: oldest_marked
+-- name: list_oldest_marked
 WITH page AS MATERIALIZED (
     SELECT o.seq, o.ordering_key, o.attempt, o.due_at {by_due} AND o.tenant_id = $3::text
        AND (o.due_at, o.seq) >= ({marked_due $5}, $6::bigint) AND o.due_at <= {at $2} ORDER BY o.due_at, o.seq LIMIT $4::int
@@ -191,7 +191,7 @@ FROM page;
 -- ordering key, and the first row of each of the $4 keys after $5, all by due time. $6 and $7 are the mark.
 --
 -- Columns: sequence number, whether the row can start, ordering key, and the key's position from 1, or 0 without a key.
--- name: heads_marked
+-- name: list_heads_marked
 WITH RECURSIVE walk(key, n) AS (
     SELECT $5::text COLLATE "C", 0
     UNION ALL
@@ -213,7 +213,7 @@ ORDER BY due_at, seq;
 -- locked rows, and returns the required columns of claim_bounded in stored.sql.
 --
 -- Further arguments: $5 lease owner, $6 lease token, $7 end of the lease.
--- name: lease
+-- name: claim_rows
 UPDATE inbox_stored AS o
 SET state = 'leased', attempt = o.attempt + 1, lease_owner = $5::text, lease_token = $6::text, lease_until = {at $7}
 WHERE o.seq = ANY (ARRAY(

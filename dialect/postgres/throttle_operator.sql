@@ -7,26 +7,26 @@
 coalesce(has_table_privilege(to_regclass('{1}'), 'SELECT'), false)
 
 -- Reports whether the tables can be read. Tables in another schema belong to another inbox.
--- name: available
+-- name: is_readable
 SELECT {readable inbox_stored_throttles} AND {readable inbox_stored_rates} AND count(DISTINCT relnamespace) = 1
 FROM pg_catalog.pg_class WHERE oid IN (to_regclass('inbox_stored'), to_regclass('inbox_stored_throttles'), to_regclass('inbox_stored_rates'));
 
 -- Reports whether the catalog lists one of the tables, whatever the role's privileges. The second column is for a
 -- database whose catalog hides tables from the role, and reports whether the throttle's indexes exist.
--- name: installed
+-- name: is_in_catalog
 SELECT count(*) > 0, false FROM pg_catalog.pg_class
 WHERE oid IN (to_regclass('inbox_stored_throttles'), to_regclass('inbox_stored_rates'))
   AND relnamespace = (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = to_regclass('inbox_stored'));
 
 -- Returns the consumers that reached a limit in the last $1 microseconds. Columns: consumer, limit, and
 -- the microseconds since a message last started, or NULL. The order lets the plan avoid a disabled table scan.
--- name: limited
+-- name: list_limited_consumers
 SELECT consumer, limit_name, c.micros - nullif(started_at, 0)
 FROM inbox_stored_throttles, (SELECT (extract(epoch FROM statement_timestamp()) * 1000000)::bigint AS micros) AS c
 WHERE limited_at >= c.micros - $1::bigint ORDER BY consumer;
 
 -- Returns the consumers whose rows name the tenant $1.
--- name: consumers_of_tenant
+-- name: list_consumers_of_tenant
 SELECT consumer FROM inbox_stored_rates WHERE tenant_id = $1::text
 UNION
 (SELECT consumer FROM inbox_stored_throttles WHERE last_tenant = $1::text ORDER BY consumer)

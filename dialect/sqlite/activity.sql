@@ -2,7 +2,7 @@
 -- documents their arguments and results.
 
 -- WHERE true keeps ON CONFLICT from being parsed as a join condition.
--- name: add
+-- name: add_counts
 INSERT INTO inbox_schema_activity AS a (box, minutes, minute_at, name, processed, failed, dead, active_at)
 SELECT g.value ->> 'box', p.minutes, g.at - g.at % (60000000 * p.minutes), g.value ->> 'name',
        g.value ->> 'processed', g.value ->> 'failed', g.value ->> 'dead', g.at
@@ -12,7 +12,7 @@ ON CONFLICT (box, minutes, minute_at, name) DO UPDATE
 SET processed = a.processed + excluded.processed, failed = a.failed + excluded.failed, dead = a.dead + excluded.dead,
     active_at = max(a.active_at, excluded.active_at);
 
--- name: read
+-- name: read_counts
 SELECT name, (SELECT {now}) / (60000000 * minutes) - minute_at / (60000000 * minutes), processed, failed, dead, NULL
 FROM inbox_schema_activity WHERE box = ?1 AND {selective minutes = ?2} AND minute_at > {now} - ?2 * ?3 * 60000000
 UNION ALL

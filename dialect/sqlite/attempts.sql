@@ -11,18 +11,18 @@ SELECT seq FROM inbox_stored WHERE seq = ?1 AND lease_token = ?2 AND state = 'le
 
 -- The two statements that add entries return every message, because trim needs no round trip here.
 -- Their WHERE clause uses the last argument, which some drivers require.
--- name: record
+-- name: insert_inbox_attempt
 INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
 SELECT 'inbox', ?1, ?2, {next_time 'inbox', ?1, ?2}, ?3, ?4, ?5 WHERE ?6 > 0
 RETURNING name, message_id;
 
--- name: record_rejections
+-- name: insert_outbox_attempts
 INSERT OR IGNORE INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
 SELECT 'outbox', o.topic, o.message_id, {next_time 'outbox', o.topic, o.message_id}, o.rejections, o.tenant_id, o.last_error
 FROM outbox_messages AS o WHERE {listed ?1} AND ?2 > 0
 RETURNING name, message_id;
 
--- name: trim
+-- name: trim_attempts
 DELETE FROM inbox_schema_attempts
 WHERE {selective box = ?1} AND (name, message_id, failed_at) IN (
     SELECT name, message_id, failed_at FROM (
@@ -31,6 +31,6 @@ WHERE {selective box = ?1} AND (name, message_id, failed_at) IN (
         WHERE a.box = ?1 AND a.name = g.value ->> 'name' AND {selective a.message_id = g.value ->> 'id'})
     WHERE n > ?3);
 
--- name: read
+-- name: list_attempts
 SELECT attempt, failed_at, error_text FROM inbox_schema_attempts
 WHERE box = ?1 AND name = ?2 AND message_id = ?3 ORDER BY failed_at DESC LIMIT ?4;

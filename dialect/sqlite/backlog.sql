@@ -16,6 +16,6 @@ FROM json_each(?2) AS g;
 (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = g.value AND {1}
            AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id AND {same_message o}) LIMIT ?1))
 
--- name: first_keyed
+-- name: has_due_keyed_row
 SELECT o.due_at <= {now} FROM inbox_stored AS o {sorted}
 WHERE {selective o.consumer = ?1} AND o.state = 'accepted' AND {has_key o} ORDER BY o.due_at LIMIT 1;

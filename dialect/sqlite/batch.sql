@@ -10,7 +10,7 @@
 --   ?3  JSON array of {n, id, tenant, key, digest}, where n is the message's position
 --
 -- Rows are inserted in order of n.
--- name: begin_batch
+-- name: insert_inbox_rows
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, digest)
 SELECT ?2, value ->> 'id', value ->> 'tenant', value ->> 'key', value ->> 'digest'
 FROM json_each(?3)
@@ -19,11 +19,11 @@ ORDER BY value ->> 'n'
 ON CONFLICT DO NOTHING
 RETURNING json_array(message_id), '';
 
--- For each message that begin_batch skipped, returns n and the result of find_first. A message
+-- For each message that insert_inbox_rows skipped, returns n and the result of find_inbox_row. A message
 -- whose row no longer exists is omitted.
 --
 -- Arguments: ?1 consumer, ?2 JSON array of {n, id, tenant, key}, where n is the message's position.
--- name: find_batch_first
+-- name: find_inbox_rows
 SELECT g.value ->> 'n', m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest
 FROM json_each(?2) AS g CROSS JOIN inbox_messages AS m
 WHERE m.consumer = ?1 AND {selective m.message_id = (

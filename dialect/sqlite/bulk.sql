@@ -14,31 +14,31 @@
 -- part: copy
 (SELECT c.seq FROM inbox_stored AS c WHERE c.consumer = {other_queue s.consumer} AND c.message_id = s.message_id)
 
--- name: lock_records
+-- name: lock_stored_rows
 SELECT seq, consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0)
 FROM inbox_stored AS o
 WHERE {listed ?1} AND ?2 IS NOT NULL AND (state <> 'leased' OR lease_until < {now});
 
--- name: find_records
+-- name: read_inbox_states_of_stored
 SELECT s.seq, {of_inbox_row state},
        iif(g.value ->> 'keyed', (SELECT m.state FROM inbox_messages AS m
                                  WHERE m.consumer = {owner s.consumer} AND m.tenant_id = s.tenant_id AND m.idempotency_key = s.idempotency_key), NULL),
        {copy} IS NOT NULL
 FROM {records};
 
--- name: begin_records
+-- name: insert_inbox_rows_of_stored
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key)
 SELECT {owner s.consumer}, s.message_id, s.tenant_id, iif(g.value ->> 'keyed', s.idempotency_key, NULL) FROM {records} WHERE true
 ON CONFLICT DO NOTHING
 RETURNING consumer, message_id;
 
 -- With statistics of an almost empty table, only a named index prevents a scan. The primary key has no
--- name, so this statement and forget_records find their rows again by age.
--- name: unstage_records
+-- name, so this statement and delete_failure_counts_of_stored find their rows again by age.
+-- name: delete_inbox_rows_of_stored
 DELETE FROM inbox_messages INDEXED BY inbox_messages_age
 WHERE (recorded_at, rowid) IN (SELECT {of_inbox_row recorded_at}, {of_inbox_row rowid} FROM {records});
 
--- name: bury_records
+-- name: mark_stored_rows_dead
 UPDATE inbox_stored AS o
 SET consumer = {owner o.consumer}, state = 'dead', metadata = coalesce(g.value ->> 'metadata', o.metadata), last_error = coalesce(nullif(o.last_error, ''), ?2),
     must_run = 1, due_at = {now}, finished_at = {now}, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -46,7 +46,7 @@ SET consumer = {owner o.consumer}, state = 'dead', metadata = coalesce(g.value -
 FROM {elements ?1} AS g
 WHERE {seq o} = g.value ->> 'seq';
 
--- name: requeue_records
+-- name: replay_stored_rows
 UPDATE inbox_stored AS o
 SET seq = d.number, consumer = d.queue, state = 'accepted', due_at = {now}, attempt = 0, rejections = 0, finished_at = NULL, must_run = 1
 FROM (SELECT s.seq AS old, iif(g.value ->> 'broker', {retry_queue s.consumer}, s.consumer) AS queue,
@@ -55,7 +55,7 @@ FROM (SELECT s.seq AS old, iif(g.value ->> 'broker', {retry_queue s.consumer}, s
 WHERE {seq o} = d.old
 RETURNING seq, consumer;
 
--- name: forget_records
+-- name: delete_failure_counts_of_stored
 DELETE FROM inbox_failures INDEXED BY inbox_failures_age
 WHERE (last_failed_at, rowid) IN (SELECT {of_failure last_failed_at}, {of_failure rowid} FROM {records});
 

@@ -14,9 +14,9 @@
 -- oldest due message; and false, because no scan covers several counts here. A consumer that appears
 -- only in inbox_messages gets a row with zero counts.
 --
--- The console uses the second count only to learn whether inbox_delayed, which reads 1,000 rows, has
+-- The console uses the second count only to learn whether count_inbox_delayed, which reads 1,000 rows, has
 -- missed any. That count therefore stops at 1,001 messages without an ordering key.
--- name: inbox_overview
+-- name: count_inbox_unfinished
 WITH RECURSIVE {queues}, taking(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
     UNION ALL
@@ -30,8 +30,8 @@ SELECT k.consumer, {count_inbox o.consumer = k.consumer AND o.state = 'accepted'
 FROM named AS k;
 
 -- Counts the due, not yet due and leased outbox messages for the console. It returns one row with
--- the columns of inbox_overview, except for the queue name.
--- name: outbox_overview
+-- the columns of count_inbox_unfinished, except for the queue name.
+-- name: count_outbox_unfinished
 SELECT {count_outbox o.state = 'pending' AND o.due_at <= {now} LIMIT ?1}, {count_outbox o.state = 'pending' AND o.due_at > {now} LIMIT ?1},
        {count_outbox o.state = 'leased' LIMIT ?1}, {oldest_outbox}, false;
 
@@ -39,7 +39,7 @@ SELECT {count_outbox o.state = 'pending' AND o.due_at <= {now} LIMIT ?1}, {count
 -- scheduled messages (which have never failed), the number of retrying messages, and how many of
 -- the retrying messages have no row in inbox_failures (0 for a retry queue). Per queue, it examines
 -- up to ?1 messages with an ordering key and up to ?1 without.
--- name: inbox_delayed
+-- name: count_inbox_delayed
 WITH RECURSIVE {queues}, counted AS MATERIALIZED (
     SELECT k.name, (SELECT json_array(count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
         count(*) FILTER (WHERE rejections > 0 AND NOT ({is_retry_queue k.name}) AND NOT EXISTS (
@@ -54,9 +54,9 @@ WITH RECURSIVE {queues}, counted AS MATERIALIZED (
 SELECT name, n ->> 0, n ->> 1, n ->> 2 FROM counted;
 
 -- Counts the outbox messages that are not yet due. It returns one row with the columns of
--- inbox_delayed: an empty consumer, the number of scheduled messages, the number of retrying
+-- count_inbox_delayed: an empty consumer, the number of scheduled messages, the number of retrying
 -- messages, and 0. The last column applies only to the inbox.
--- name: outbox_delayed
+-- name: count_outbox_delayed
 SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0), 0 FROM (
     SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
                    ORDER BY o.due_at, o.seq LIMIT ?1) AS free
@@ -84,7 +84,7 @@ seq, topic, message_id, state, rejections, last_error, finished_at, erased_at, t
 --
 -- ?1 state, ?2 consumer or '', ?3 topic or '', ?4 error substring or '', ?5 minimum age in
 -- microseconds, ?6 and ?7 cursor (time and sequence number), ?8 scan limit.
--- name: inbox_finished
+-- name: list_inbox_finished
 WITH looked AS MATERIALIZED (
     {finished_before SELECT consumer, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE state = ?1 AND stripped = 0}
     UNION ALL
@@ -103,14 +103,14 @@ ORDER BY at DESC, seq DESC;
 -- the index on the due time. In each queue, it examines at most 10,000 running messages without an
 -- ordering key.
 --
--- Returns the columns of inbox_finished, with the due time instead of the finish time. A retrying
+-- Returns the columns of list_inbox_finished, with the due time instead of the finish time. A retrying
 -- message that has a row in inbox_failures is returned with the state 'recorded' instead of its
 -- stored state, 'accepted'.
 --
 -- ?1 state, ?2 consumer or '', ?3 topic or '', ?4 error substring or '', ?5 true for messages that
 -- are not yet due and false for due messages, ?6 and ?7 cursor (time and sequence number), ?8 scan
 -- limit, ?9 name suffix of retry queues, or '' to skip them.
--- name: inbox_open
+-- name: list_inbox_unfinished
 WITH RECURSIVE {queues}, looked AS MATERIALIZED (
     SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, o.last_error, o.due_at, o.lease_until, o.tenant_id
     FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
@@ -141,14 +141,14 @@ UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL, false, '' FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at, seq;
 
--- The rows s after the cursor that have an ordering key, in the order of inbox_open and outbox_open.
+-- The rows s after the cursor that have an ordering key, in the order of list_inbox_unfinished and list_outbox_unfinished.
 -- part: keyed_page
 s.state = ?1 AND {has_key s} AND s.due_at >= iif(?5 AND ?1 <> 'leased', max(?6, {now} + 1), ?6) AND (+s.due_at, s.seq) > (?6, ?7)
            AND s.due_at <= iif(?5 OR ?1 = 'leased', x'ff', {now}) ORDER BY s.due_at, s.seq
 
 -- Lists the failure records of messages that are not processed, latest failure first.
 --
--- Returns the columns of inbox_finished, with the time of the last failure instead of the finish
+-- Returns the columns of list_inbox_finished, with the time of the last failure instead of the finish
 -- time. If the message is awaiting a retry in inbox_stored, its sequence number and tenant are returned,
 -- and its due time instead of the lease expiry. Otherwise they are 0, '' and NULL.
 --
@@ -156,7 +156,7 @@ s.state = ?1 AND {has_key s} AND s.due_at >= iif(?5 AND ?1 <> 'leased', max(?6, 
 -- to ?7 cursor (time, consumer and message ID), ?8 scan limit.
 --
 -- The unary plus leaves the index only one upper bound; see finished_before.
--- name: inbox_failed
+-- name: list_inbox_failing
 WITH looked AS MATERIALIZED (
     SELECT consumer, topic, message_id, attempts, last_error, last_failed_at FROM inbox_failures {sorted}
     WHERE last_failed_at <= min(?5, {now} - ?4)
@@ -176,10 +176,10 @@ SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', last_failed_at, NU
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
 -- Lists the inbox rows of messages processed in the last 24 hours, newest first. The columns are
--- those of inbox_finished, without a number, topic or error. The state is 'handled' or 'canceled'. A
+-- those of list_inbox_finished, without a number, topic or error. The state is 'handled' or 'canceled'. A
 -- cancellation or erasure is recorded in the stored message, which can be in either of the consumer's queues.
 -- Arguments: ?1 consumer or '', ?2 to ?4 cursor (time, consumer and message ID), ?5 scan limit.
--- name: inbox_handled
+-- name: list_inbox_processed
 WITH looked AS MATERIALIZED (
     SELECT consumer, message_id, recorded_at, tenant_id FROM inbox_messages {sorted}
     WHERE state = 'p' AND recorded_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER) - 86400000000 AND recorded_at <= ?2
@@ -200,7 +200,7 @@ ORDER BY at DESC, consumer DESC, message_id DESC;
 -- Returns one stored message in any state. Arguments: ?1 sequence number, ?2 whether to include the
 -- payload. A stripped row has no finish time here, because it may only record the erasure of a message
 -- that was never stored.
--- name: inbox_row
+-- name: read_inbox_message
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        o.due_at, o.lease_until, o.erased_at IS NOT NULL,
        o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
@@ -208,10 +208,10 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
        iif(o.stripped, NULL, o.finished_at), length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END
 FROM inbox_stored AS o WHERE o.seq = ?1;
 
--- Lists dead, or published and canceled, outbox messages, newest first. The statements outbox_finished,
--- outbox_open and outbox_row have the same arguments and columns as their inbox_ counterparts. The
+-- Lists dead, or published and canceled, outbox messages, newest first. The statements list_outbox_finished,
+-- list_outbox_unfinished and read_outbox_message have the same arguments and columns as their inbox_ counterparts. The
 -- consumer column is empty, because outbox messages have no consumer.
--- name: outbox_finished
+-- name: list_outbox_finished
 WITH looked AS MATERIALIZED (
     {finished_before SELECT {finished_columns} FROM outbox_messages WHERE state = ?1}
     UNION ALL
@@ -225,7 +225,7 @@ UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL, false, '' FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, seq DESC;
 
--- name: outbox_open
+-- name: list_outbox_unfinished
 WITH looked AS MATERIALIZED (
     SELECT * FROM (
         SELECT * FROM (SELECT seq, topic, message_id, state, rejections, last_error, due_at, lease_until, tenant_id FROM outbox_messages
@@ -251,7 +251,7 @@ UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL, false, '' FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at, seq;
 
--- name: outbox_row
+-- name: read_outbox_message
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        o.due_at, o.lease_until, o.erased_at IS NOT NULL,
        o.tenant_id, coalesce(o.idempotency_key, ''), coalesce(o.ordering_key, ''), coalesce(o.content_type, ''), coalesce(o.source, ''), coalesce(o.lease_owner, ''),
@@ -260,10 +260,10 @@ SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_
 FROM outbox_messages AS o WHERE o.seq = ?1;
 
 -- Returns the highest sequence number in inbox_stored, or 0 if the table is empty.
--- name: inbox_last
+-- name: read_inbox_last_number
 SELECT coalesce(max(seq), 0) FROM inbox_stored;
 
--- name: outbox_last
+-- name: read_outbox_last_number
 SELECT coalesce(max(seq), 0) FROM outbox_messages;
 
 -- The size of the payload in bytes. SQLite does not load a blob to return its length, unless the
@@ -285,14 +285,14 @@ o.topic, o.message_id, {payload_size}, {preview_fits},
 --
 -- ?1 JSON array of sequence numbers, ?2 number of payload bytes to return, ?3 size limit in bytes,
 -- ?4 whether to return the metadata, which must then be within the size limit too.
--- name: inbox_previews
+-- name: read_inbox_previews
 SELECT o.seq, o.consumer, {preview}
 FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o WHERE {seq o} = g.value;
 
--- name: outbox_previews
+-- name: read_outbox_previews
 SELECT o.seq, '', {preview}
 FROM json_each(?1) AS g CROSS JOIN outbox_messages AS o WHERE {seq o} = g.value;
 
 -- Returns the first topic of the outbox that does not sort before ?1.
--- name: outbox_next_topic
+-- name: find_next_outbox_topic
 SELECT topic FROM outbox_messages WHERE topic >= ?1 ORDER BY topic LIMIT 1;

@@ -8,12 +8,12 @@
 -- The statement therefore reads at most 10 rows, and returns true if there may be more.
 --
 -- Arguments: ?1 consumer, ?2 message ID of the rename marker, ?3 former name.
--- name: has_former
+-- name: has_rows_of_former_name
 SELECT count(*) = 10 OR count(*) FILTER (WHERE m.message_id <> ?2 AND m.state IN ('p', 'a') AND coalesce(
     m.recorded_at < (SELECT n.recorded_at FROM inbox_messages AS n WHERE n.consumer = ?1 AND n.message_id = ?2), true)) > 0
 FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer = ?3 ORDER BY message_id LIMIT 10) AS m;
 
--- Like find_first, for a message that was processed or accepted under the consumer's former
+-- Like find_inbox_row, for a message that was processed or accepted under the consumer's former
 -- name. Only inbox rows from before the rename count, because another
 -- service may still use the former name. The time of the rename is that of the rename marker.
 --
@@ -24,7 +24,7 @@ FROM (SELECT message_id, state, recorded_at FROM inbox_messages WHERE consumer =
 --   ?4  message ID
 --   ?5  tenant
 --   ?6  idempotency key or NULL
--- name: find_former
+-- name: find_row_of_former_name
 SELECT m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest FROM (
     SELECT state, message_id, tenant_id, idempotency_key, digest, recorded_at, 0 AS by_key FROM inbox_messages WHERE consumer = ?3 AND {selective message_id = ?4}
     UNION ALL

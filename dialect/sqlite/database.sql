@@ -3,7 +3,7 @@
 -- Checks for known configuration problems. Returns one row for each problem found that does not
 -- prevent startup but can lose messages later. The columns are the check name, the cause and the
 -- remedy. The router logs these rows at startup, and `watermill-inbox check` prints them.
--- name: warnings
+-- name: list_warnings
 SELECT 'durability',
        'synchronous is NORMAL in WAL mode: a power failure can lose the committed work of messages that were already acked',
        'open the database with _pragma=synchronous(FULL)'

@@ -11,7 +11,7 @@
 --   ?4  error text
 --   ?5  increment: 1, or 0 if the delivery is already counted or must not count
 --   ?6  whether the handler has failed, which sets must_run
--- name: fail
+-- name: increment_failure_count
 INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error, must_run)
 VALUES (?1, ?2, ?3, max(1, ?5), ?4, ?6)
 ON CONFLICT (consumer, message_id) DO UPDATE
@@ -21,36 +21,36 @@ RETURNING attempts;
 
 -- Decrements a message's failure count. The library may count a delivery as failed before the
 -- handler runs, so that a crash counts as an attempt. This statement takes that back if the
--- delivery should not count. It changes nothing if the count is 1 (see uncount_last).
+-- delivery should not count. It changes nothing if the count is 1 (see delete_failure_count_of_one).
 --
 -- Arguments: ?1 consumer, ?2 message ID.
--- name: uncount
+-- name: decrement_failure_count
 UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = ?1 AND message_id = ?2 AND attempts > 1;
 
 -- Deletes a message's failure record if its failure count is 1. This takes back a failure that was
 -- counted before the handler ran, in case of a crash, when the delivery ended without failing.
 --
 -- Arguments: ?1 consumer, ?2 message ID.
--- name: uncount_last
+-- name: delete_failure_count_of_one
 DELETE FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2 AND attempts = 1;
 
 -- Returns a message's number of failed deliveries, or no row if it has no failure record. It can
 -- run in a handler's transaction, so it must not lock the record.
 --
 -- Arguments: ?1 consumer, ?2 message ID.
--- name: failure_count
+-- name: read_failure_count
 SELECT attempts FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 
 -- Returns had_success, which only an earlier release sets, or no row if the message has no failure record.
 --
 -- Arguments: ?1 consumer, ?2 message ID.
--- name: had_success
+-- name: read_had_success
 SELECT had_success FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 
 -- Deletes a message's failure record.
 --
 -- Arguments: ?1 consumer, ?2 message ID.
--- name: forget
+-- name: delete_failure_count
 DELETE FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 
 -- Returns the failure records of messages that are not processed, most recent failure first. A record
@@ -67,7 +67,7 @@ DELETE FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 --   ?5  maximum number of rows to return
 --
 -- The records of a consumer with fewer than 1,000 are read by primary key, and others in time order.
--- name: failures
+-- name: list_failures
 WITH few AS MATERIALIZED (SELECT rowid AS place, * FROM inbox_failures WHERE ?1 <> '' AND {selective consumer = ?1} LIMIT 1000)
 SELECT consumer, message_id, topic, attempts, last_error, first_failed_at, last_failed_at FROM (
     SELECT * FROM few AS f WHERE (SELECT count(*) FROM few) < 1000 AND {failing}
@@ -86,7 +86,7 @@ ORDER BY last_failed_at DESC, attempts DESC, place DESC LIMIT ?5;
 -- the begin statement inserted that row earlier in the same transaction.
 --
 -- Arguments: ?1 consumer, ?2 message ID.
--- name: unstage
+-- name: delete_inbox_row
 DELETE FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
 
 -- Stores a message as dead. If the consumer already has a stored message with this ID, that row is
@@ -112,7 +112,7 @@ DELETE FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
 -- unstage). This proves that the message is neither processed nor being handled, and blocks other
 -- deliveries until the commit. Overwriting is therefore safe: an existing stored row is either dead
 -- or left over from a message whose inbox row was purged.
--- name: bury
+-- name: upsert_dead_row
 INSERT INTO inbox_stored (consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id,
                           idempotency_key, finished_at, must_run, digest, ordering_key, content_type, source, occurred_at)
 VALUES (?1, ?2, 'dead', ?3, ?4, ?5, ?6, ?7, ?8, ?9, CAST(unixepoch('subsec') * 1000000 AS INTEGER), 1, ?10, ?11, ?12, ?13, ?14)
@@ -125,7 +125,7 @@ SET state = 'dead', topic = excluded.topic, payload = excluded.payload, metadata
 
 -- Returns the distinct values of the consumer column of inbox_stored in ascending order, including
 -- the names of retry queues.
--- name: consumers
+-- name: list_queues
 WITH RECURSIVE {queues}
 SELECT name FROM queues WHERE name IS NOT NULL;
 
@@ -175,7 +175,7 @@ ORDER BY o.seq LIMIT ?6
 -- Arguments:
 --   ?1  JSON array of sequence numbers
 --   ?2  lock wait timeout (ignored, but must not be NULL)
--- name: replay_ledger
+-- name: insert_replayed_inbox_rows
 INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key, digest)
 SELECT 'a', o.consumer, o.message_id, o.tenant_id, o.idempotency_key, o.digest FROM inbox_stored AS o
 WHERE {listed ?1} AND ?2 IS NOT NULL AND o.state = 'dead'

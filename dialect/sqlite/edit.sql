@@ -9,7 +9,7 @@
 -- Locks a dead inbox message for editing. It affects no row if the message is not dead.
 --
 -- Arguments: ?1 sequence number.
--- name: hold_dead
+-- name: lock_inbox_dead
 UPDATE inbox_stored SET attempt = attempt WHERE seq = ?1 AND state = 'dead';
 
 -- Saves a copy of an inbox message before it is edited, under its consumer name plus a numbered
@@ -20,7 +20,7 @@ UPDATE inbox_stored SET attempt = attempt WHERE seq = ?1 AND state = 'dead';
 --   ?1  sequence number
 --   ?2  suffix for the copy's consumer
 --   ?3  editor's name and a newline, which are prepended to the copy's last error
--- name: keep_as_was
+-- name: save_inbox_original
 INSERT INTO inbox_stored (consumer, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source, occurred_at,
                           rejections, last_error, state, due_at, finished_at)
 SELECT o.consumer || ?2, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source, o.occurred_at,
@@ -34,17 +34,17 @@ WHERE o.seq = ?1 AND NOT EXISTS (SELECT 1 FROM inbox_stored AS k WHERE k.consume
 --   ?1  sequence number
 --   ?2  new payload, or NULL to keep it
 --   ?3  new metadata, or NULL to keep it
--- name: edit
+-- name: edit_inbox_dead
 UPDATE inbox_stored SET payload = coalesce(?2, payload), metadata = coalesce(?3, metadata) WHERE seq = ?1 AND state = 'dead';
 
--- Returns the copy of a dead inbox message that the keep_as_was statement saved before an edit. The
+-- Returns the copy of a dead inbox message that the save_inbox_original statement saved before an edit. The
 -- columns are those of list_dead in dead.sql, except that the last is the time of the edit, which
 -- the saved row stores in due_at.
 --
 -- Arguments:
 --   ?1  sequence number of the saved row
 --   ?2  text that marks a saved version in the consumer column (rowformat.OriginalMark)
--- name: read_as_was
+-- name: read_inbox_original
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
        o.occurred_at,
        o.rejections, o.last_error, o.due_at
@@ -53,7 +53,7 @@ FROM inbox_stored AS o WHERE o.seq = ?1 AND o.state = 'processed' AND instr(o.co
 -- Locks a dead outbox message for editing. It affects no row if the message is not dead.
 --
 -- Arguments: ?1 sequence number.
--- name: hold_dead_staged
+-- name: lock_outbox_dead
 UPDATE outbox_messages SET attempt = attempt WHERE seq = ?1 AND state = 'dead';
 
 -- Saves a copy of an outbox message before it is edited, under its topic plus a numbered suffix
@@ -65,7 +65,7 @@ UPDATE outbox_messages SET attempt = attempt WHERE seq = ?1 AND state = 'dead';
 --   ?1  sequence number
 --   ?2  suffix for the copy's topic
 --   ?3  editor's name and a newline, which are prepended to the copy's last error
--- name: keep_as_was_staged
+-- name: save_outbox_original
 INSERT INTO outbox_messages (topic, message_id, tenant_id, ordering_key, payload, metadata, content_type, source, occurred_at,
                              rejections, last_error, state, due_at, finished_at)
 SELECT o.topic || ?2, o.message_id, o.tenant_id, o.ordering_key, o.payload, o.metadata, o.content_type, o.source, o.occurred_at,
@@ -79,5 +79,5 @@ WHERE o.seq = ?1 AND NOT EXISTS (SELECT 1 FROM outbox_messages AS k WHERE k.topi
 --   ?1  sequence number
 --   ?2  new payload, or NULL to keep it
 --   ?3  new metadata, or NULL to keep it
--- name: edit_staged
+-- name: edit_outbox_dead
 UPDATE outbox_messages SET payload = coalesce(?2, payload), metadata = coalesce(?3, metadata) WHERE seq = ?1 AND state = 'dead';

@@ -17,7 +17,7 @@
 --   ?3  substring of the last error, or '' for any
 --   ?4  minimum time since the message became dead, in microseconds
 --   ?5  maximum number of rows to examine
--- name: dead_errors
+-- name: list_dead_errors
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, tenant_id, idempotency_key, digest, last_error, finished_at FROM inbox_stored
     WHERE {selective state = 'dead'} AND stripped = 0 AND finished_at <= CAST(unixepoch('subsec') * 1000000 AS INTEGER) - ?4
@@ -32,7 +32,7 @@ SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= ?5
 ORDER BY at DESC, 1;
 
 -- Returns the last errors of inbox messages that are not processed, and have a failure record or an
--- expired lease. The columns are those of dead_errors, with sequence number 0 and the actual times of
+-- expired lease. The columns are those of list_dead_errors, with sequence number 0 and the actual times of
 -- the first and last failure. The rows are unordered, and a message can have two.
 --
 -- Arguments:
@@ -41,7 +41,7 @@ ORDER BY at DESC, 1;
 --   ?3  substring of the last error, or '' for any
 --   ?4  minimum time since the last failure, in microseconds
 --   ?5  maximum number of rows to examine, applied separately to failure records and expired leases
--- name: failing_errors
+-- name: list_failing_errors
 WITH failing AS MATERIALIZED (
     SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
     WHERE last_failed_at <= {now} - ?4 ORDER BY last_failed_at DESC LIMIT ?5
@@ -69,7 +69,7 @@ CASE WHEN {only_waited s} THEN 'the lease expired before the delivery finished; 
 -- Returns the sequence number and the number of expired leases of each given row that has had any.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
--- name: expired_leases
+-- name: count_expired_leases
 SELECT seq, expired_leases FROM inbox_stored AS o WHERE {listed ?1} AND expired_leases IS NOT NULL;
 
 -- Counts an expired lease, stores an error, ends the new lease and makes the row due after "delay"
@@ -78,7 +78,7 @@ SELECT seq, expired_leases FROM inbox_stored AS o WHERE {listed ?1} AND expired_
 -- nor a failure.
 --
 -- Arguments: ?1 JSON array of {seq, lease_token, delay, error}.
--- name: back_off
+-- name: back_off_expired_leases
 UPDATE inbox_stored AS o
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = CASE WHEN NOT {only_waited o} THEN g.value ->> 'error' END,
     due_at = {now} + (g.value ->> 'delay'), rejections = o.rejections + CASE WHEN {only_waited o} THEN 0 ELSE 1 END,
@@ -105,7 +105,7 @@ SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NU
 --
 -- An extra row with a NULL error and the sequence number 1 means that an unfinished row has been
 -- attempted. Only such rows can have an outage error.
--- name: refused
+-- name: list_publish_errors
 WITH dead AS MATERIALIZED (
     SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since, attempt FROM outbox_messages
     WHERE state = 'dead' AND finished_at IS NOT NULL ORDER BY finished_at DESC, seq DESC LIMIT ?4

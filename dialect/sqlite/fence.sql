@@ -10,7 +10,7 @@
 --
 -- This is the first statement of the handler's transaction, so a process whose lease has been taken
 -- over cannot commit the handler's writes.
--- name: fence
+-- name: mark_processed
 UPDATE inbox_stored AS o
 SET state = 'processed', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
     lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -23,7 +23,7 @@ RETURNING seq;
 -- inbox_stored.
 --
 -- Arguments: ?1 JSON array of {seq, lease_token}.
--- name: fence_ledger
+-- name: mark_inbox_rows_processed
 UPDATE inbox_messages AS m
 SET state = 'p', recorded_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 FROM (SELECT o.consumer, o.message_id FROM {elements ?1} AS g CROSS JOIN inbox_stored AS o
@@ -35,7 +35,7 @@ RETURNING message_id;
 -- token is no longer current.
 --
 -- Arguments: ?1 sequence number, ?2 lease token, ?3 error text, ?4 number of failed deliveries.
--- name: fence_bury
+-- name: mark_claimed_dead
 UPDATE inbox_stored
 SET state = 'dead', must_run = 1, finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), last_error = ?3, rejections = ?4,
     lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -43,16 +43,16 @@ SET state = 'dead', must_run = 1, finished_at = CAST(unixepoch('subsec') * 10000
 WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'
 RETURNING seq;
 
--- Deletes the inbox row of the message that fence_bury has marked as dead, so that a replay or a
+-- Deletes the inbox row of the message that mark_claimed_dead has marked as dead, so that a replay or a
 -- new Accept of the message is not treated as a duplicate. Returns the message ID. It runs after
--- fence_bury, with the same arguments.
+-- mark_claimed_dead, with the same arguments.
 --
 -- Arguments:
 --   ?1  sequence number
 --   ?2  unused, must not be NULL
 --   ?3  unused, must not be NULL
 --   ?4  unused, must not be NULL
--- name: fence_bury_ledger
+-- name: delete_inbox_row_of_dead
 DELETE FROM inbox_messages
 WHERE (consumer, message_id) = (SELECT consumer, message_id FROM inbox_stored WHERE seq = ?1 AND ?2 IS NOT NULL AND ?3 IS NOT NULL AND ?4 IS NOT NULL AND state = 'dead')
   AND state = 'a'
@@ -62,7 +62,7 @@ RETURNING message_id;
 -- owner. Returns the sequence number, or no row if the lease token is no longer current.
 --
 -- Arguments: ?1 sequence number, ?2 lease token, ?3 suffix.
--- name: start
+-- name: mark_started
 UPDATE inbox_stored SET lease_owner = replace(lease_owner, ?3, '')
 WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'
 RETURNING seq;

@@ -44,7 +44,7 @@ FROM failing AS k CROSS JOIN inbox_failures AS f ON f.consumer = k.consumer AND 
 ORDER BY 2, 4;
 
 -- Returns the names of the queues that have a row with a "reused-" ID.
--- name: reused_queues
+-- name: list_reused_queues
 WITH RECURSIVE {queues}
 SELECT q.name FROM queues AS q WHERE EXISTS (SELECT 1 FROM inbox_stored WHERE {selective consumer = q.name} AND {is_reused});
 
@@ -76,7 +76,7 @@ WHERE payload IS NOT NULL;
 -- key.
 --
 -- Arguments: ?1 tenant, ?2 idempotency key.
--- name: find_holder
+-- name: find_inbox_rows_by_key
 WITH RECURSIVE taking(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
     UNION ALL
@@ -94,7 +94,7 @@ ORDER BY 1;
 --   ?2  idempotency key
 --   ?3  number of rows to examine
 --   ?4  suffix of retry queue names
--- name: find_former_holder
+-- name: find_stored_rows_by_key
 SELECT o.consumer, o.message_id FROM inbox_stored AS o
 WHERE {by_index o} AND {failed o} AND {other_id o} IN (0, 1) AND o.idempotency_key = ?2 AND o.tenant_id = ?1 AND ?3 > 0
   AND (o.state = 'dead' OR substr(o.consumer, -length(?4)) = ?4)
@@ -106,7 +106,7 @@ ORDER BY +o.seq LIMIT 100;
 -- rejections, last error, due time, finish time, lease expiry, current time and whether the row is erased.
 --
 -- Arguments: ?1 message ID.
--- name: find_staged
+-- name: find_outbox_rows_by_id
 WITH RECURSIVE sending(topic) AS (
     SELECT min(topic) FROM outbox_messages
     UNION ALL
@@ -119,10 +119,10 @@ SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotenc
 FROM sending AS k CROSS JOIN outbox_messages AS o ON o.topic = k.topic AND {selective o.message_id = ?1}
 ORDER BY 1, 4;
 
--- Returns the outbox row that has the given idempotency key, with the same columns as find_staged.
+-- Returns the outbox row that has the given idempotency key, with the same columns as find_outbox_rows_by_id.
 --
 -- Arguments: ?1 tenant, ?2 idempotency key.
--- name: find_staged_key
+-- name: find_outbox_row_by_key
 SELECT o.topic, o.message_id, o.state, o.seq, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
        o.due_at,
        o.finished_at, o.lease_until,

@@ -4,7 +4,7 @@
 -- Messages that are running, finished or already due are not changed.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
--- name: hasten
+-- name: make_due_now
 UPDATE outbox_messages AS o SET due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 WHERE {listed ?1} AND state = 'pending' AND due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 RETURNING seq;

@@ -12,7 +12,7 @@ SELECT g.key + 1, o.must_run, o.state, o.consumer, o.tenant_id, o.digest,
 FROM (SELECT ?1 AS name UNION ALL SELECT {retry_queue ?1}) AS q CROSS JOIN json_each(?2) AS g CROSS JOIN inbox_stored AS o
 WHERE o.consumer = q.name AND {selective o.message_id = g.value ->> 'id'} AND +o.state IN ('accepted', 'leased', 'dead');
 
--- It finds its rows again by age, like unstage_records in bulk.sql.
+-- It finds its rows again by age, like delete_inbox_rows_of_stored in bulk.sql.
 -- name: delete_ignored_inbox_rows
 DELETE FROM inbox_messages INDEXED BY inbox_messages_age
 WHERE (recorded_at, rowid) IN (SELECT {of_ignored recorded_at}, {of_ignored rowid} FROM json_each(?2) AS g) AND +state = 'p';

@@ -18,7 +18,7 @@
 --
 -- A concurrent delivery waits for the database's write lock. The connection's busy timeout limits
 -- the wait.
--- name: begin
+-- name: insert_inbox_row
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, digest)
 SELECT ?2, ?3, ?4, ?5, ?6 WHERE ?1 IS NOT NULL
 ON CONFLICT DO NOTHING
@@ -29,7 +29,7 @@ RETURNING 'fresh', '';
 -- handler of a leased row may still fail. After that, the row with the idempotency key is preferred.
 --
 -- Arguments: ?1 consumer, ?2 message ID, ?3 tenant, ?4 idempotency key or NULL.
--- name: find_first
+-- name: find_inbox_row
 SELECT state, message_id, tenant_id, idempotency_key, digest FROM (
     SELECT state, message_id, tenant_id, idempotency_key, digest, 0 AS by_key FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2
     UNION ALL
@@ -41,7 +41,7 @@ LIMIT 1;
 -- Returns the state of a message's inbox row, or no row if there is none.
 --
 -- Arguments: ?1 consumer, ?2 message ID.
--- name: exists
+-- name: read_inbox_state
 SELECT state FROM inbox_messages WHERE consumer = ?1 AND message_id = ?2;
 
 -- Returns the sequence number, payload, metadata, tenant, idempotency key and digest of a dead message.
@@ -59,11 +59,11 @@ WHERE consumer = ?1 AND tenant_id > '' AND idempotency_key IS NOT NULL
 ORDER BY tenant_id, idempotency_key LIMIT 1;
 
 -- Returns the isolation level of the current transaction, which is always serializable on SQLite.
--- name: isolation
+-- name: read_isolation_level
 SELECT 'serializable';
 
 -- Returns the connection's busy timeout in milliseconds, which is how long it waits for the write
 -- lock. Zero means that it does not wait. The second column is true if the database has no file that
 -- another process could lock, as with :memory:.
--- name: patience
+-- name: read_busy_timeout
 SELECT timeout, (SELECT file = '' FROM pragma_database_list WHERE name = 'main') FROM pragma_busy_timeout;

@@ -47,7 +47,7 @@ FROM inbox_messages AS m WHERE (m.consumer, m.message_id) > (?1, ?2)
 ORDER BY m.consumer, m.message_id LIMIT ?3;
 
 -- Returns the distinct consumers of inbox_messages.
--- name: inbox_consumers
+-- name: list_inbox_consumers
 WITH RECURSIVE taking(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
     UNION ALL
@@ -83,7 +83,7 @@ DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = ?1 AND {selecti
 -- Removes the data of a locked row that is processed or canceled.
 --
 -- Arguments: ?1 sequence number, ?2 the editor's line for the original of an edited message, or NULL.
--- name: erase
+-- name: erase_stored_row
 UPDATE inbox_stored SET {erased}, last_error = ?2 WHERE seq = ?1;
 
 -- part: erased
@@ -105,7 +105,7 @@ ON CONFLICT (consumer, message_id) DO NOTHING;
 --
 -- Arguments: ?1 JSON array of {consumer, id}.
 --
--- Like unstage_records in bulk.sql, it finds its rows again by age.
+-- Like delete_inbox_rows_of_stored in bulk.sql, it finds its rows again by age.
 -- name: erase_digests
 UPDATE inbox_messages INDEXED BY inbox_messages_age SET digest = NULL
 WHERE (recorded_at, rowid) IN (
@@ -116,7 +116,7 @@ WHERE (recorded_at, rowid) IN (
 -- Returns a row's payload, which identifies the copy of an outbox message.
 --
 -- Arguments: ?1 sequence number.
--- name: payload
+-- name: read_payload
 SELECT payload FROM inbox_stored WHERE seq = ?1;
 
 -- The remaining statements erase a page of messages; see inboxstore/operator_erase_page.go.
@@ -173,7 +173,7 @@ WHERE (last_failed_at, rowid) IN (
 -- name: lock_available
 SELECT o.seq, o.metadata FROM inbox_stored AS o WHERE {listed ?1};
 
--- name: record_listed
+-- name: set_listed_processed
 UPDATE inbox_messages INDEXED BY inbox_messages_age SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = ?3
 WHERE (recorded_at, rowid) IN (
     SELECT m.recorded_at, m.rowid FROM json_each(?1) AS g

@@ -5,14 +5,14 @@
 (SELECT NULL AS tab, NULL AS name, NULL AS definition WHERE false /* migration 5 */) AS w
 
 -- Returns the statements that build the missing indexes. The columns are the same as on PostgreSQL.
--- name: missing_indexes
+-- name: list_missing_indexes
 SELECT false, false, w.tab, 'CREATE INDEX IF NOT EXISTS "' || w.name || '" ON ' || w.tab || ' ' || w.definition
 FROM {indexes}
 WHERE trim(w.tab, '"') IN (SELECT name FROM sqlite_master WHERE type = 'table')
   AND (trim(w.tab, '"'), w.name) NOT IN (SELECT tbl_name, name FROM sqlite_master WHERE type = 'index');
 
 -- Returns the statements that drop the indexes, each with the number of its migration.
--- name: drop_indexes
+-- name: list_index_drops
 SELECT 'DROP INDEX IF EXISTS "' || w.name || '"', 5
 FROM {indexes}
 WHERE (trim(w.tab, '"'), w.name) IN (SELECT tbl_name, name FROM sqlite_master WHERE type = 'index');

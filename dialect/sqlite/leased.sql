@@ -14,7 +14,7 @@
 --
 -- This statement runs before expire, because on SQLite one statement cannot both delete expired
 -- rows and return the remaining ones.
--- name: lease_left
+-- name: read_lease_left
 SELECT coalesce(max(i.lease_until - CAST(unixepoch('subsec') * 1000000 AS INTEGER)), 0)
 FROM inbox_messages AS i
 WHERE ?1 IS NOT NULL AND i.state = 'l' AND {same_message};
@@ -26,7 +26,7 @@ WHERE ?1 IS NOT NULL AND i.state = 'l' AND {same_message};
 
 -- Deletes inbox rows whose lease has expired and that have the given message ID or idempotency key,
 -- so that the message can be handled again. Returns the constant row (1, 0, '') for each deleted
--- row, to match the result columns of the other dialects. The separate statement lease_left reports
+-- row, to match the result columns of the other dialects. The separate statement read_lease_left reports
 -- the remaining time of an unexpired lease.
 --
 -- Arguments:
@@ -38,7 +38,7 @@ WHERE ?1 IS NOT NULL AND i.state = 'l' AND {same_message};
 --
 -- The expired row may belong to another message with the same idempotency key. It is deleted too,
 -- because it would otherwise block this message until the other message is redelivered.
--- name: expire
+-- name: delete_expired_leases
 DELETE FROM inbox_messages
 WHERE ?1 IS NOT NULL AND state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGER)
   AND {same_message}
@@ -47,7 +47,7 @@ RETURNING 1, 0, '';
 -- Puts a lease on the inbox row that the begin statement has inserted in this transaction.
 --
 -- Arguments: ?1 consumer, ?2 message ID, ?3 lease token, ?4 lease duration in microseconds.
--- name: lease
+-- name: acquire_lease
 UPDATE inbox_messages
 SET state = 'l', receipt = ?3, lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?4
 WHERE consumer = ?1 AND message_id = ?2;

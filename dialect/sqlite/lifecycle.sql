@@ -5,15 +5,15 @@
 -- Returns the sequence number and state of a stored message, or no row if there is none.
 --
 -- Arguments: ?1 queue name, ?2 message ID.
--- name: find_record
+-- name: find_stored_row
 SELECT seq, state FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 
 -- Returns a stored message without locking it.
 --
--- Columns: those of lock_record, the payload, and the due time in microseconds since the Unix epoch.
+-- Columns: those of lock_stored_row, the payload, and the due time in microseconds since the Unix epoch.
 --
 -- Arguments: ?1 sequence number.
--- name: read_record
+-- name: read_stored_row
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0),
        payload, due_at
 FROM inbox_stored WHERE seq = ?1;
@@ -24,7 +24,7 @@ FROM inbox_stored WHERE seq = ?1;
 -- record. The check runs after the begin statement has inserted a new inbox row.
 --
 -- Arguments: ?1 consumer, ?2 message ID, ?3 sequence number, ?4 lease token.
--- name: retry_leased
+-- name: is_retry_leased
 SELECT 1 FROM inbox_stored WHERE seq = ?3 AND lease_token = ?4 AND message_id = ?2 AND {owner consumer} = ?1;
 
 -- Returns a stored message. It returns a row only if ?2 is the message's lease token, or if ?2 is
@@ -37,13 +37,13 @@ SELECT 1 FROM inbox_stored WHERE seq = ?3 AND lease_token = ?4 AND message_id = 
 -- Arguments:
 --   ?1  sequence number
 --   ?2  the caller's lease token, or '' to require that the row has no unexpired lease
--- name: lock_record
+-- name: lock_stored_row
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0)
 FROM inbox_stored
 WHERE seq = ?1 AND (lease_token = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_until < {now}));
 
 -- Updates a row of inbox_stored and clears its lease. The caller first checks the lease with
--- lock_record, in the same transaction.
+-- lock_stored_row, in the same transaction.
 --
 -- Arguments:
 --   ?1  sequence number
@@ -56,7 +56,7 @@ WHERE seq = ?1 AND (lease_token = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_
 --   ?8  number of failed deliveries
 --   ?9  delay until the message is due, in microseconds
 --   ?10 digest or NULL
--- name: update_record
+-- name: update_stored_row
 UPDATE inbox_stored
 SET consumer = ?2, state = ?3, tenant_id = ?4, idempotency_key = ?5, metadata = ?6, last_error = ?7, rejections = ?8, due_at = {now} + ?9,
     finished_at = CASE WHEN ?3 = 'dead' THEN {now} END, lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -78,7 +78,7 @@ WHERE consumer = ?1 AND message_id = ?2 AND NOT must_run AND (?3 = '' OR lease_t
 -- Returns the microseconds since a message's first failure, or no row if it has no failure record.
 --
 -- Arguments: ?1 consumer, ?2 message ID.
--- name: failing_for
+-- name: read_failing_duration
 SELECT {now} - first_failed_at FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 
 -- Counts a consumer's messages that were stored by Accept, have failed and await another delivery.
@@ -152,23 +152,23 @@ SELECT message_id, metadata FROM inbox_stored WHERE {selective consumer = ?1} AN
 -- name: find_unprocessed
 SELECT seq, state, payload, metadata FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2 AND state NOT IN ('processed', 'canceled');
 
--- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_record first.
+-- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_stored_row first.
 -- It runs in the transaction of an intake.
 --
 -- Arguments: ?1 sequence number, ?2 message ID, ?3 metadata, ?4 error text or NULL.
--- name: relabel_record
+-- name: relabel_stored_row
 UPDATE inbox_stored SET message_id = ?2, metadata = ?3, last_error = ?4 WHERE seq = ?1;
 
--- Deletes a stored message. The caller runs lock_record first.
+-- Deletes a stored message. The caller runs lock_stored_row first.
 --
 -- Arguments: ?1 sequence number.
--- name: delete_record
+-- name: delete_stored_row
 DELETE FROM inbox_stored WHERE seq = ?1;
 
--- Gives a stored message another ID or digest. The caller runs lock_record first.
+-- Gives a stored message another ID or digest. The caller runs lock_stored_row first.
 --
 -- Arguments: ?1 sequence number, ?2 message ID, ?3 idempotency key or NULL, ?4 metadata, ?5 error text, ?6 digest.
--- name: move_record
+-- name: set_stored_identity
 UPDATE inbox_stored
 SET message_id = ?2, idempotency_key = ?3, metadata = ?4, last_error = ?5, digest = ?6
 WHERE seq = ?1;

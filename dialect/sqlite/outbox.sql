@@ -42,7 +42,7 @@ RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
 -- erased.
 --
 -- Arguments: ?1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
--- name: find
+-- name: find_duplicates
 SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.state = 'canceled', o.erased_at IS NOT NULL
 FROM json_each(?1) AS g
@@ -184,7 +184,7 @@ patterns(name, prefix, selects) AS MATERIALIZED (
 --   ?3  maximum number of keys to return
 --
 -- The order is that of scan. ORDER BY would make SQLite finish the scan before it applies the limit.
--- name: claimable_keys
+-- name: list_claimable_keys
 WITH RECURSIVE {patterns ?1}, {topics}, {ranges 'pending'}, ready AS NOT MATERIALIZED (
     SELECT o.ordering_key FROM topics AS t CROSS JOIN ranges AS r CROSS JOIN outbox_messages AS o
     WHERE r.state <> 'leased' AND {unclaimed o} AND {selective o.topic = t.topic} AND (o.ordering_key IS NULL) = 0 AND o.due_at BETWEEN r.low AND r.high
@@ -234,7 +234,7 @@ scan(ordering_key) AS MATERIALIZED (
 )
 
 -- Returns the current time.
--- name: clock
+-- name: read_clock
 SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER);
 
 -- Marks leased rows as published. Only rows whose lease token is still current are affected, and
@@ -270,7 +270,7 @@ RETURNING seq;
 
 -- See claimable in postgres/outbox.sql. It needs no write lock, and ignores ?1 and ?2. A due time that
 -- another program has written as text counts as due.
--- name: claimable
+-- name: has_claimable_rows
 SELECT EXISTS (SELECT ?1, ?2 FROM outbox_messages AS o WHERE {by_index o} AND o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= {now})
     OR EXISTS (SELECT 1 FROM outbox_messages AS o WHERE {by_index o} AND o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at >= '')
     OR (SELECT count(*) >= 32 OR total(free) > 0 FROM (
@@ -285,7 +285,7 @@ SELECT EXISTS (SELECT ?1, ?2 FROM outbox_messages AS o WHERE {by_index o} AND o.
 -- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
 -- publisher and its claim must not count, and absent otherwise. "error" is present if the publish has
 -- failed without a rejection. It becomes the outage error of a row that has no rejections.
--- name: release
+-- name: release_claims
 UPDATE outbox_messages AS o
 SET state = 'pending', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     attempt = o.attempt - coalesce(g.value ->> 'unused', 0),
@@ -307,7 +307,7 @@ g.value ->> 'error' IS NOT NULL AND o.rejections = 0
 -- Arguments:
 --   ?1  JSON array of {seq, lease_token}
 --   ?2  lease duration in microseconds
--- name: renew
+-- name: renew_claims
 UPDATE outbox_messages AS o
 SET lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?2
 {from_leases}
@@ -323,7 +323,7 @@ RETURNING seq;
 --
 -- Arguments: ?1 JSON array of {seq, lease_token, delay, error, held, allowed, unclassified}.
 -- "unclassified" is 1 if the publisher did not say that the message was at fault, and absent otherwise.
--- name: reject
+-- name: reject_claims
 UPDATE outbox_messages AS o
 SET rejections = o.rejections + 1, unclassified = o.unclassified + coalesce(g.unclassified, 0),
     last_error = g.error, outage_error = NULL, outage_since = NULL, outage_seen_at = NULL,
@@ -345,7 +345,7 @@ RETURNING seq;
 --
 -- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
 -- time.
--- name: outage_errors
+-- name: list_outage_errors
 SELECT seq, topic, message_id, outage_error, outage_since, outage_seen_at, {now}
 FROM outbox_messages INDEXED BY outbox_messages_outage WHERE outage_error IS NOT NULL ORDER BY seq DESC LIMIT ?1;
 
@@ -353,7 +353,7 @@ FROM outbox_messages INDEXED BY outbox_messages_outage WHERE outage_error IS NOT
 -- has been due, in microseconds. The last value is 0 or NULL if no row is due.
 --
 -- Arguments: ?1 row limit of each subquery, so large counts are lower bounds.
--- name: stats
+-- name: count_backlog
 SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'leased' LIMIT ?1},
        (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE {selective state = 'dead'} AND finished_at IS NOT NULL LIMIT ?1)),
        CAST({now} - {oldest_outbox} AS INTEGER);
@@ -378,7 +378,7 @@ SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'lea
 -- Only the UNION branches for the requested state run. Unclaimed, running and dead rows are read
 -- from partial indexes. Requests for published rows or for any state read the table in sequence
 -- order.
--- name: list
+-- name: list_messages
 {page SELECT seq FROM (
         SELECT seq FROM fit WHERE ?1 IN ('pending', 'dead') AND {selective state = ?1} AND lease_token IS NULL AND state <> 'forwarded' AND seq > ?2
         ORDER BY seq LIMIT ?8)
@@ -412,7 +412,7 @@ WHERE {seq o} = page.seq ORDER BY o.seq
 -- messages that are already queued with its ordering key.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
--- name: requeue
+-- name: requeue_dead_rows
 UPDATE outbox_messages AS o
 SET seq = d.number, state = 'pending', due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
     attempt = 0, rejections = 0, unclassified = 0, finished_at = NULL
@@ -425,7 +425,7 @@ RETURNING seq;
 -- Deletes dead rows and returns their sequence numbers.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
--- name: discard
+-- name: discard_dead_rows
 DELETE FROM outbox_messages AS o
 WHERE {listed ?1} AND state = 'dead'
 RETURNING seq;

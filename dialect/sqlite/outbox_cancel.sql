@@ -14,7 +14,7 @@ o.seq = ?2 AND o.state = 'pending' AND {untried}
 -- Columns: sequence number, state, untried, ordering key, and the metadata if it may contain a delay.
 --
 -- Arguments: ?1 topic, ?2 message ID.
--- name: find
+-- name: read_outbox_state
 SELECT o.seq, o.state, {untried}, o.ordering_key,
        CASE WHEN o.metadata LIKE '%_watermill_delayed_until%' THEN o.metadata END
 FROM outbox_messages AS o
@@ -25,7 +25,7 @@ WHERE o.topic = ?1 AND {selective o.message_id = ?2};
 -- there is no result.
 --
 -- Arguments: ?1 lock wait timeout (ignored), ?2 sequence number.
--- name: cancel
+-- name: cancel_untried
 UPDATE outbox_messages AS o
 SET state = 'canceled', finished_at = {now}
 WHERE {changeable} AND ?1 IS NOT NULL
@@ -35,7 +35,7 @@ RETURNING seq, '';
 --
 -- Further arguments: ?3 due time, of which a past time means now, ?4 metadata, or NULL to keep it,
 -- ?5 an ordering key that the row loses, or ''.
--- name: reschedule
+-- name: reschedule_untried
 UPDATE outbox_messages AS o
 SET due_at = max(?3, {now}), metadata = coalesce(?4, metadata), ordering_key = nullif(ordering_key, ?5)
 WHERE {changeable} AND ?1 IS NOT NULL
@@ -52,7 +52,7 @@ SELECT o.seq FROM outbox_messages AS o WHERE {listed ?1} AND +o.state = 'forward
 -- Setting last_error keeps the rows from counting as untried.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
--- name: unpublish
+-- name: republish_rows
 UPDATE outbox_messages AS o
 SET state = 'pending', due_at = {now}, attempt = 0, rejections = 0, unclassified = 0, finished_at = NULL,
     last_error = coalesce(o.last_error, '')

@@ -4,7 +4,7 @@
 -- postgres/poll.sql. A due time that another program has written as text counts as due.
 --
 -- Arguments: ?1 JSON array of queue names.
--- name: poll
+-- name: list_due_queues
 WITH {ranges 'accepted'}
 SELECT g.key + 1 FROM json_each(?1) AS g
 WHERE {unkeyed_due}

@@ -47,10 +47,10 @@ ORDER BY o.finished_at, o.seq LIMIT ?2
 SELECT CAST(o.finished_at AS INTEGER), o.seq, iif(o.state = 'canceled' OR o.erased_at IS NOT NULL, {inbox_rows}, 0)
 FROM inbox_stored AS o INDEXED BY inbox_stored_finished WHERE o.stripped = 0
 
--- name: clock
+-- name: read_clock
 SELECT {now};
 
--- name: delete_inbox
+-- name: purge_inbox_rows
 WITH old AS MATERIALIZED (
     SELECT rowid AS id, recorded_at AS at FROM inbox_messages AS h
     WHERE state = 'p' AND recorded_at >= {cursor ?3} AND recorded_at < ?1 AND {not_stored_formerly} AND {key_unneeded}
@@ -68,23 +68,23 @@ DELETE FROM inbox_failures
 WHERE rowid IN (SELECT (SELECT f.rowid FROM inbox_failures AS f WHERE f.consumer = m.consumer AND f.message_id = m.id) FROM {gone}
                 WHERE (SELECT count(*) FROM inbox_stored AS r WHERE r.consumer = {retry_queue m.consumer} AND r.message_id = m.id) = 0);
 
--- name: remaining_dead
+-- name: lock_remaining_dead
 SELECT o.seq FROM inbox_stored AS o WHERE {of_gone s.consumer = m.consumer AND (s.state = 'dead') IS TRUE};
 
 -- name: delete_retries
 DELETE FROM inbox_stored AS o WHERE {of_gone s.consumer = {retry_queue m.consumer} AND {same_message s}};
 
--- name: copies
+-- name: list_rows_with_other_id
 SELECT consumer, message_id, metadata FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
 WHERE {failed u} AND {other_id u} = 1 AND {unhandled};
 
--- name: lock_stored
+-- name: lock_expired_stored
 {select_stored} AND {finished_chunk};
 
--- name: lock_stored_of
+-- name: lock_expired_stored_of
 {select_stored} AND {is_listed ?6} AND {finished_chunk};
 
--- name: strip
+-- name: strip_stored_rows
 UPDATE inbox_stored AS o
 SET payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = NULL, stripped = 1
 WHERE {listed ?1};
@@ -92,12 +92,12 @@ WHERE {listed ?1};
 -- name: delete_expired
 DELETE FROM inbox_stored AS o WHERE {listed ?1};
 
--- name: delete_stripped
+-- name: purge_stripped
 DELETE FROM inbox_stored AS gone WHERE {seq gone} IN (
     SELECT o.seq FROM inbox_stored AS o INDEXED BY inbox_stored_finished WHERE o.stripped = 1 AND {inbox_rows} = 0 AND {finished_chunk})
 RETURNING CAST(finished_at AS INTEGER), seq;
 
--- name: delete_failures
+-- name: purge_failures
 WITH old AS MATERIALIZED (
     SELECT rowid AS id, last_failed_at AS at FROM inbox_failures
     WHERE last_failed_at >= {cursor ?3} AND last_failed_at < ?1 ORDER BY last_failed_at LIMIT ?2
@@ -105,12 +105,12 @@ WITH old AS MATERIALIZED (
 DELETE FROM inbox_failures WHERE {in_old last_failed_at}
 RETURNING CAST(last_failed_at AS INTEGER), 0;
 
--- name: delete_outbox
+-- name: purge_outbox_rows
 DELETE FROM outbox_messages AS gone WHERE {seq gone} IN (
     SELECT o.seq FROM outbox_messages AS o INDEXED BY outbox_messages_finished WHERE {finished_chunk})
 RETURNING CAST(finished_at AS INTEGER), seq;
 
--- name: delete_counts
+-- name: purge_counts
 DELETE FROM inbox_schema_activity
 WHERE {selective box = ?4} AND {selective minutes = ?5} AND (minute_at, name) IN (
     SELECT a.minute_at, a.name FROM inbox_schema_activity AS a
@@ -121,7 +121,7 @@ WHERE {selective box = ?4} AND {selective minutes = ?5} AND (minute_at, name) IN
 RETURNING CAST(minute_at AS INTEGER), 0;
 
 -- The + makes the planner use the index on failed_at instead of the primary key.
--- name: delete_attempts
+-- name: purge_attempts
 WITH old AS MATERIALIZED (
     SELECT rowid AS id, failed_at AS at FROM inbox_schema_attempts
     WHERE +box = ?4 AND failed_at >= {cursor ?3} AND failed_at < ?1 ORDER BY failed_at LIMIT ?2
@@ -129,26 +129,26 @@ WITH old AS MATERIALIZED (
 DELETE FROM inbox_schema_attempts WHERE {in_old failed_at}
 RETURNING CAST(failed_at AS INTEGER), 0;
 
--- name: oldest_inbox
+-- name: find_oldest_inbox_row
 SELECT CAST(h.recorded_at AS INTEGER) FROM (
     SELECT recorded_at, state, consumer, message_id, idempotency_key FROM inbox_messages
     WHERE recorded_at >= {cursor ?2} AND recorded_at < ?1 ORDER BY recorded_at LIMIT 1000) AS h
 WHERE h.state = 'p' AND {key_unneeded} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1;
 
--- name: oldest_stored
+-- name: find_oldest_stored
 SELECT CAST(finished_at AS INTEGER) FROM inbox_stored INDEXED BY inbox_stored_finished
 WHERE state = ?3 AND stripped = 0 AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1;
 
--- name: oldest_stored_of
+-- name: find_oldest_stored_of
 SELECT CAST(o.finished_at AS INTEGER) FROM (
     SELECT finished_at, consumer FROM inbox_stored INDEXED BY inbox_stored_finished
     WHERE state = ?3 AND stripped = 0 AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1000) AS o
 WHERE {is_listed ?4} ORDER BY o.finished_at LIMIT 1;
 
--- name: oldest_failure
+-- name: find_oldest_failure
 SELECT CAST(last_failed_at AS INTEGER) FROM inbox_failures WHERE last_failed_at >= {cursor ?2} AND last_failed_at < ?1
 ORDER BY last_failed_at LIMIT 1;
 
--- name: oldest_outbox
+-- name: find_oldest_outbox_row
 SELECT CAST(finished_at AS INTEGER) FROM outbox_messages INDEXED BY outbox_messages_finished
 WHERE state = ?3 AND finished_at >= {cursor ?2} AND finished_at < ?1 ORDER BY finished_at LIMIT 1;

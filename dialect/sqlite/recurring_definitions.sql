@@ -4,14 +4,14 @@
 -- Unix epoch.
 
 -- Returns the schedule's definition in each service.
--- name: definitions
+-- name: list_definitions
 SELECT name, cron, zone_hash, topic_hash, payload_hash, since, COALESCE(metadata_hash, ''), new_service, program
 FROM outbox_messages_recurring WHERE schedule = ?1 ORDER BY name;
 
 -- Stores or replaces the schedule's definition in one service.
 --
 -- Further arguments: the columns that definitions returns.
--- name: define
+-- name: write_definition
 INSERT INTO outbox_messages_recurring (schedule, name, cron, zone_hash, topic_hash, payload_hash, since, metadata_hash, new_service, program)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)
 ON CONFLICT (schedule, name) DO UPDATE SET cron = excluded.cron, zone_hash = excluded.zone_hash,

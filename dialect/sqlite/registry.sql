@@ -14,38 +14,38 @@ SELECT g.value ->> 'consumer', g.value ->> 'topic', g.value ->> 'program', g.val
        g.value ->> 'retention', g.value ->> 'details', {now}
 FROM json_each(?1) AS g WHERE true
 
--- name: read
+-- name: list_registrations
 {registrations} ORDER BY consumer, topic, program;
 
--- name: longest
+-- name: find_longest_retention
 {registrations} AND NOT {is_expired} ORDER BY retention < 0 DESC, retention DESC, consumer, program LIMIT 1;
 
--- name: lock
+-- name: lock_registry
 INSERT INTO inbox_schema_consumers (consumer, topic, program, router_name, at_start, retention, seen_at)
 VALUES ('', '', '', '', 0, -1, {now}) ON CONFLICT DO NOTHING;
 
 -- name: clear_at_start
 UPDATE inbox_schema_consumers SET at_start = 0 WHERE program = ?1 AND router_name = ?2 AND at_start;
 
--- name: write
+-- name: write_registrations
 {insert_listed}
 ON CONFLICT (consumer, topic, program) DO UPDATE
 SET router_name = excluded.router_name, at_start = excluded.at_start, retention = excluded.retention, details = excluded.details, seen_at = excluded.seen_at;
 
--- name: renew
+-- name: renew_registrations
 {insert_listed}
 ON CONFLICT (consumer, topic, program) DO UPDATE SET retention = excluded.retention, details = excluded.details, seen_at = excluded.seen_at;
 
--- name: delete_expired
+-- name: delete_expired_registrations
 DELETE FROM inbox_schema_consumers WHERE {is_expired};
 
 -- name: delete_unrenewed
 DELETE FROM inbox_schema_consumers WHERE consumer = ?1 AND topic = ?2 AND program = ?3 AND seen_at < {now} - ?4;
 
--- name: forget
+-- name: delete_registrations
 DELETE FROM inbox_schema_consumers WHERE consumer = ?1;
 
--- name: known_consumers
+-- name: list_known_consumers
 WITH RECURSIVE known(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
     UNION ALL

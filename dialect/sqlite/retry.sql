@@ -30,7 +30,7 @@
 --   ?15  digest or NULL
 --
 -- The row usually exists. Passing its sequence number keeps the INSERT from using up a new one.
--- name: postpone
+-- name: upsert_retry
 INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, last_error, rejections, tenant_id, idempotency_key,
                           ordering_key, due_at, content_type, source, occurred_at, digest)
 VALUES ((SELECT seq FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2),
@@ -48,7 +48,7 @@ SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NU
 --   ?3  error text
 --   ?4  number of failed deliveries
 --   ?5  backoff in microseconds
--- name: postpone_again
+-- name: back_off_claimed
 UPDATE inbox_stored
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = ?3, rejections = ?4,
     due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?5
@@ -59,7 +59,7 @@ RETURNING seq;
 -- none. It searches both the retry queue and the main queue of the consumer.
 --
 -- Arguments: ?1 retry queue name, ?2 ordering key.
--- name: postponed
+-- name: find_key_head
 {head};
 
 -- The body of postponed. If the first row in the main queue is scheduled and has never been claimed,
@@ -88,7 +88,7 @@ ORDER BY ordering_key, seq
 -- are the rows with any other key. Otherwise they are the rows with the topic's key.
 --
 -- Arguments: ?1 retry queue name, ?2 ordering key, ?3 topic, ?4 the topic's ordering key.
--- name: topic_head
+-- name: find_topic_head
 SELECT coalesce(({head}), ''),
        CASE WHEN ?2 = ?4 THEN coalesce(({keyed ordering_key < ?4} LIMIT 1), ({keyed ordering_key > ?4} LIMIT 1))
             ELSE ({keyed ordering_key = ?4} LIMIT 1) END IS NOT NULL;
@@ -98,7 +98,7 @@ SELECT coalesce(({head}), ''),
 -- start at 1, and can repeat.
 --
 -- Arguments: ?1 retry queue name, ?2 consumer, ?3 JSON array of ordering keys, ?4 JSON array of IDs.
--- name: find_stored
+-- name: find_stored_keys_and_ids
 SELECT g.key + 1, 0 FROM (SELECT ?1 AS name UNION ALL SELECT ?2) AS q, json_each(?3) AS g
 WHERE (SELECT seq FROM inbox_stored
        WHERE consumer = q.name AND ordering_key = g.value AND state IN ('accepted', 'leased') AND ordering_key IS NOT NULL
@@ -149,7 +149,7 @@ WHERE consumer = ?1 AND message_id = ?2 AND substr(ordering_key, 1, length(?3)) 
 --   ?7  idempotency key or NULL
 --   ?8  ordering key
 --   ?9  digest or NULL
--- name: behind
+-- name: insert_blocked
 INSERT INTO inbox_stored (consumer, message_id, topic, payload, metadata, tenant_id, idempotency_key, ordering_key, due_at, digest)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, CAST(unixepoch('subsec') * 1000000 AS INTEGER), ?9)
 ON CONFLICT (consumer, message_id) DO NOTHING;
@@ -158,7 +158,7 @@ ON CONFLICT (consumer, message_id) DO NOTHING;
 -- longer current is kept.
 --
 -- Arguments: ?1 JSON array of {seq, lease_token}.
--- name: retried
+-- name: delete_leased_retries
 DELETE FROM inbox_stored AS o
 WHERE {seq o} IN (SELECT g.value ->> 'seq' FROM json_each(?1) AS g) AND state = 'leased'
   AND (+seq, lease_token) IN (SELECT g.value ->> 'seq', g.value ->> 'lease_token' FROM json_each(?1) AS g);
@@ -166,7 +166,7 @@ WHERE {seq o} IN (SELECT g.value ->> 'seq' FROM json_each(?1) AS g) AND state = 
 -- Deletes a message's row from one queue of inbox_stored, regardless of the row's state.
 --
 -- Arguments: ?1 queue name, ?2 message ID.
--- name: unpostpone
+-- name: delete_stored_row_by_id
 DELETE FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 
 -- Returns one page of unfinished messages in sequence order: the messages in retry queues, and the
@@ -190,7 +190,7 @@ DELETE FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 --   ?9  tenant, or '' for any
 --
 -- It merges one page of each queue and state.
--- name: list_postponed
+-- name: list_retrying
 WITH RECURSIVE {queues}, states(state) AS (VALUES ('accepted'), ('leased')), page(seq) AS MATERIALIZED (
     SELECT p.value FROM queues AS q CROSS JOIN states AS s CROSS JOIN json_each((SELECT json_group_array(seq) FROM (
         SELECT o.seq FROM {owned} AS o WHERE {selective o.consumer = q.name} AND o.state = s.state AND {failed o} AND {waiting_page}))) AS p

@@ -1,11 +1,11 @@
 -- Statements that check the library's tables at startup, for SQLite. The PostgreSQL file
 -- documents their results.
 
--- name: version
+-- name: read_schema_version
 SELECT max(version) FROM inbox_schema;
 
 -- SQLite has no roles, so the statement reports every privilege.
--- name: inspect
+-- name: inspect_tables
 WITH own AS (SELECT name FROM sqlite_master WHERE type IN ('table', 'view') AND name IN (
     {bare_name inbox_messages}, {bare_name inbox_stored}, {bare_name inbox_failures}, {bare_name inbox_stored_overruns},
     {bare_name inbox_stored_throttles}, {bare_name inbox_stored_rates}, {bare_name outbox_messages}, {bare_name outbox_messages_schedules},

@@ -15,12 +15,12 @@ WITH RECURSIVE sizes(place, seq, earlier) AS (
 -- part: contents
 coalesce(o.topic, ''), coalesce(o.message_id, ''), coalesce(o.state, ''), coalesce(o.last_error, ''), coalesce(o.metadata, ''), o.payload
 
--- name: inbox_contents
+-- name: read_inbox_contents
 {within_bytes inbox_stored}
 SELECT g.seq, coalesce(o.consumer, ''), {contents}
 FROM g LEFT JOIN inbox_stored AS o ON {seq o} = g.seq;
 
--- name: outbox_contents
+-- name: read_outbox_contents
 {within_bytes outbox_messages}
 SELECT g.seq, '', {contents}
 FROM g LEFT JOIN outbox_messages AS o ON {seq o} = g.seq;
@@ -29,7 +29,7 @@ FROM g LEFT JOIN outbox_messages AS o ON {seq o} = g.seq;
 -- part: progress
 o.rejections, coalesce(o.last_error, ''), CASE WHEN {1} THEN coalesce(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL, o.tenant_id
 
--- name: inbox_newest
+-- name: list_inbox_newest
 SELECT o.seq, o.consumer, o.topic, o.message_id,
        CASE WHEN o.state NOT IN ('processed', 'canceled')
                  AND (SELECT m.state FROM inbox_messages AS m WHERE m.consumer = {owner o.consumer} AND m.message_id = o.message_id AND {same_message o}) = 'p'
@@ -37,9 +37,9 @@ SELECT o.seq, o.consumer, o.topic, o.message_id,
        {progress NOT o.stripped}
 FROM inbox_stored AS o WHERE {seq o} < ?1 ORDER BY o.seq DESC LIMIT ?2;
 
--- name: outbox_newest
+-- name: list_outbox_newest
 SELECT o.seq, '', o.topic, o.message_id, o.state, {progress true}
 FROM outbox_messages AS o WHERE {seq o} < ?1 ORDER BY o.seq DESC LIMIT ?2;
 
--- name: clock
+-- name: read_clock
 SELECT {now};

@@ -16,7 +16,7 @@ ORDER BY e.ordering_key, e.seq LIMIT 1
 -- of a paused backlog does not count; see rowformat.BacklogKey.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
--- name: inbox_blocked
+-- name: list_inbox_blocked
 SELECT o.seq FROM inbox_stored AS o
 WHERE {listed ?1} AND substr(o.ordering_key, 1, 19) <> '(paused backlog of ' AND (
     (SELECT e.seq {inbox_head o.consumer}) < o.seq
@@ -25,7 +25,7 @@ WHERE {listed ?1} AND substr(o.ordering_key, 1, 19) <> '(paused backlog of ' AND
                     ELSE e.seq < o.seq OR e.state = 'leased' OR o.attempt = 0 AND o.due_at > e.due_at END
         {inbox_head {other_queue o.consumer}}));
 
--- name: outbox_blocked
+-- name: list_outbox_blocked
 SELECT o.seq FROM outbox_messages AS o
 WHERE {listed ?1} AND (SELECT e.seq {outbox_head}) < o.seq;
 
@@ -38,15 +38,15 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
 -- Returns one page of the stored inbox messages, in any state.
 --
 -- Arguments: ?1 sequence number after which the page starts, ?2 page size.
--- name: inbox_page
+-- name: list_inbox_page
 {select_stored} FROM inbox_stored AS o WHERE {seq o} > ?1 ORDER BY o.seq LIMIT ?2;
 
 -- Arguments: ?1 JSON array of sequence numbers.
--- name: inbox_rows
+-- name: list_inbox_by_number
 {select_stored} FROM inbox_stored AS o WHERE {listed ?1} ORDER BY o.seq;
 
 -- Returns the sequence numbers of the rows in the state ?1, which is 'accepted' or 'leased'.
--- name: inbox_unfinished
+-- name: list_inbox_in_state
 WITH RECURSIVE {queues}
 SELECT j.value FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
     SELECT o.seq FROM inbox_stored AS o WHERE {by_index o} AND o.consumer = k.name
@@ -61,11 +61,11 @@ SELECT j.value FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
       AND +o.state = ?1 AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq LIMIT -1))) AS j;
 
 -- Returns the sequence numbers of the canceled rows.
--- name: inbox_canceled
+-- name: list_inbox_canceled
 SELECT seq FROM inbox_stored INDEXED BY inbox_stored_finished WHERE state = 'canceled' AND finished_at IS NOT NULL;
 
 -- Returns the sequence numbers of the rows that may be the originals of edited messages.
--- name: inbox_originals
+-- name: list_inbox_originals
 WITH RECURSIVE {queues}
 SELECT o.seq FROM queues AS k CROSS JOIN inbox_stored AS o WHERE k.name LIKE '% (as it was %' AND {by_index o} AND o.consumer = k.name;
 
@@ -73,7 +73,7 @@ SELECT o.seq FROM queues AS k CROSS JOIN inbox_stored AS o WHERE k.name LIKE '% 
 -- That message has an inbox row, or is in the retry queue.
 --
 -- Arguments: ?1 JSON array of sequence numbers.
--- name: inbox_displaced
+-- name: list_inbox_displaced
 SELECT o.seq FROM inbox_stored AS o
 WHERE {listed ?1} AND (o.state = 'dead' OR {is_retry_queue o.consumer})
   AND coalesce(

@@ -16,7 +16,7 @@
 --   ?3  consumer
 --
 -- This statement runs before append_binary, because a SQLite statement writes only one table.
--- name: ledger
+-- name: insert_accepted_inbox_rows
 INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key, digest)
 SELECT 'a', ?3, g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key', g.value ->> 'digest'
 FROM json_each(?2) AS g
@@ -66,7 +66,7 @@ RETURNING json_array(json_array(seq, '', message_id, due_at)), '';
 -- Arguments:
 --   ?1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
 --   ?2  consumer
--- name: before_find
+-- name: delete_expired_inbox_rows
 DELETE FROM inbox_messages
 WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGER)
   AND {selective consumer = ?2} AND message_id IN (
@@ -87,7 +87,7 @@ WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGE
 -- Arguments:
 --   ?1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
 --   ?2  consumer
--- name: find
+-- name: find_duplicates
 SELECT g.value ->> 'n', coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source, o.occurred_at, coalesce(o.due_at, m.recorded_at),
        r.state IS 'canceled', r.erased_at IS NOT NULL, coalesce(m.digest, o.digest, 0),
@@ -242,7 +242,7 @@ RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_
 
 -- See claimable in postgres/stored.sql. It needs no write lock, and ignores ?1 and ?2. A due time that
 -- another program has written as text counts as due.
--- name: claimable
+-- name: has_claimable_rows
 SELECT EXISTS (SELECT ?1, ?2 FROM inbox_stored AS o WHERE {selective o.consumer = ?3} AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= {now})
     OR EXISTS (SELECT 1 FROM inbox_stored AS o WHERE {selective o.consumer = ?3} AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= '')
     OR (SELECT count(*) >= 32 OR total(free) > 0 FROM (
@@ -254,7 +254,7 @@ SELECT EXISTS (SELECT ?1, ?2 FROM inbox_stored AS o WHERE {selective o.consumer 
 -- lease token is still current are affected, and their sequence numbers are returned.
 --
 -- Arguments: ?1 JSON array of {seq, lease_token, delay}.
--- name: release
+-- name: release_claims
 UPDATE inbox_stored AS o
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     attempt = o.attempt - coalesce(g.value ->> 'unused', 0),
@@ -270,7 +270,7 @@ RETURNING seq;
 -- Arguments:
 --   ?1  JSON array of {seq, lease_token}
 --   ?2  lease duration in microseconds
--- name: renew
+-- name: renew_claims
 UPDATE inbox_stored AS o
 SET lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?2
 {from_leases}
@@ -284,7 +284,7 @@ RETURNING seq;
 --
 -- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
 -- handler enforces the attempt limit.
--- name: reject
+-- name: reject_claims
 UPDATE inbox_stored AS o
 SET rejections = o.rejections + 1, last_error = g.value ->> 'error',
     state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -299,7 +299,7 @@ RETURNING seq;
 -- message is not counted if a later delivery of it was processed or accepted.
 --
 -- Arguments: ?1 row limit of each subquery, so large counts are lower bounds; ?2 queue name.
--- name: stats
+-- name: count_backlog
 SELECT {count_inbox o.consumer = ?2 AND o.state = 'accepted' LIMIT ?1}, {count_inbox o.consumer = ?2 AND o.state = 'leased' LIMIT ?1},
        (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = ?2 AND {selective o.state = 'dead'} AND {failed o}
            AND NOT EXISTS (SELECT 1 FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id

@@ -1,7 +1,7 @@
 -- Statements with which the summary checks an alert about the outbox, for SQLite. The PostgreSQL file
 -- documents their arguments and results.
 
--- name: backlog
+-- name: list_overdue_topics
 WITH RECURSIVE known(topic) AS (
     SELECT ({first_topic})
     UNION ALL
@@ -29,7 +29,7 @@ WHERE state = 'pending' AND due_at <= {now} GROUP BY topic, head;
 -- part: first_topic
 SELECT o.topic FROM outbox_messages AS o {sorted} WHERE o.finished_at IS NULL AND o.lease_token IS NULL {1} ORDER BY o.topic, o.ordering_key IS NULL LIMIT 1
 
--- name: last_published
+-- name: read_last_published
 SELECT max(finished_at) FROM (
     SELECT finished_at, attempt FROM outbox_messages WHERE state = 'forwarded' AND finished_at <= {now}
     ORDER BY finished_at DESC, seq DESC LIMIT ?1)

@@ -1,20 +1,20 @@
 -- The claims of package router/throttle, for SQLite. The PostgreSQL file documents their arguments and results.
 
--- name: installed
+-- name: is_installed
 SELECT count(*) = 6 FROM sqlite_master WHERE name IN (
     trim('inbox_stored_throttles', '"'), trim('inbox_stored_rates', '"'), trim('inbox_stored_rates_expiry', '"'),
     trim('inbox_stored_keyed', '"'), trim('inbox_stored_tenant_due', '"'), trim('inbox_stored_tenant_key', '"'));
 
--- name: lock
+-- name: lock_throttle
 INSERT INTO inbox_stored_throttles (consumer) VALUES (?1)
 ON CONFLICT (consumer) DO UPDATE SET used = used
 RETURNING used, started_at, spare_workers, last_tenant, limit_name, limited_at, {now}, '';
 
--- name: save
+-- name: save_throttle
 UPDATE inbox_stored_throttles SET used = ?2, started_at = ?3, spare_workers = ?4, last_tenant = ?5, limit_name = ?6, limited_at = ?7
 WHERE consumer = ?1;
 
--- name: rates
+-- name: list_rates
 SELECT r.tenant_id, r.used, r.started_at
 FROM json_each(?2) AS g CROSS JOIN inbox_stored_rates AS r ON {selective r.tenant_id = g.value} AND r.consumer = ?1;
 
@@ -59,12 +59,12 @@ CASE WHEN o.ordering_key IS NULL THEN true
                        ELSE e.seq < o.seq OR e.state = 'leased' OR o.attempt = 0 AND o.due_at > e.due_at END
            {head e.consumer = {other_queue ?1} AND e.ordering_key = o.ordering_key}) IS NOT TRUE END
 
--- name: leases
+-- name: list_leases
 SELECT o.seq, o.tenant_id, o.lease_owner, o.consumer = ?1 AND o.lease_until < ?2
 FROM json_each(json_array(?1, {other_queue ?1})) AS q CROSS JOIN inbox_stored AS o INDEXED BY inbox_stored_tenant_due
 WHERE {selective o.consumer = q.value} AND o.state = 'leased' AND o.finished_at IS NULL AND length(o.tenant_id) >= 0;
 
--- name: tenants
+-- name: list_tenants
 WITH RECURSIVE walk(tenant, n) AS (
     SELECT (SELECT min(o.tenant_id) {by_due} AND o.tenant_id >= ?3), 1
     UNION ALL
@@ -74,14 +74,14 @@ SELECT tenant, CASE WHEN (SELECT 1 {by_due} AND o.tenant_id = tenant AND o.due_a
                     ELSE EXISTS (SELECT 1 {by_due} AND o.tenant_id = tenant AND o.due_at <= ?2 AND {is_first}) END
 FROM walk WHERE tenant IS NOT NULL ORDER BY n;
 
--- name: newest
+-- name: list_newest
 SELECT o.tenant_id, {is_first} FROM {by_time due_at <= ?2 ORDER BY due_at DESC, seq DESC LIMIT +?3} AS o ORDER BY o.due_at DESC, o.seq DESC LIMIT +?3;
 
--- name: oldest
+-- name: list_oldest
 SELECT o.seq, {is_first} {by_due} AND o.tenant_id = ?3 AND o.due_at <= ?2 ORDER BY o.due_at, o.seq LIMIT +?4;
 
 -- Another program may write an empty ordering key, so the scan includes it if ?5 is empty.
--- name: heads
+-- name: list_heads
 WITH RECURSIVE walk(key, n) AS (
     SELECT (SELECT min(o.ordering_key) {by_key} AND o.ordering_key >= iif(?5 = '', '', ?5 || char(0))), 1
     UNION ALL
@@ -95,7 +95,7 @@ SELECT seq, ready, key, n FROM (
     FROM walk AS w CROSS JOIN inbox_stored AS o ON {seq o} = (SELECT e.seq {head e.consumer = ?1 AND e.ordering_key = w.key}))
 ORDER BY due_at, seq;
 
--- name: lease
+-- name: claim_rows
 UPDATE inbox_stored AS o SET state = 'leased', attempt = attempt + 1, lease_owner = ?5, lease_token = ?6, lease_until = ?7
 WHERE {listed ?3} AND +consumer = ?1 AND +state = ?4 AND coalesce(lease_until, due_at) <= ?2
 RETURNING NULL, seq, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source,

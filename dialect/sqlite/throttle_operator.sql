@@ -1,16 +1,16 @@
 -- Statements that show throttled consumers and erase their tenants, for SQLite. The PostgreSQL file
 -- describes them.
 
--- name: available
+-- name: is_readable
 SELECT count(*) = 2 FROM sqlite_master WHERE name IN (trim('inbox_stored_throttles', '"'), trim('inbox_stored_rates', '"'));
 
--- name: installed
+-- name: is_in_catalog
 SELECT count(*) > 0, 0 FROM sqlite_master WHERE name IN (trim('inbox_stored_throttles', '"'), trim('inbox_stored_rates', '"'));
 
--- name: limited
+-- name: list_limited_consumers
 SELECT consumer, limit_name, {now} - nullif(started_at, 0) FROM inbox_stored_throttles WHERE limited_at >= {now} - ?1;
 
--- name: consumers_of_tenant
+-- name: list_consumers_of_tenant
 SELECT consumer FROM inbox_stored_rates WHERE tenant_id = ?1
 UNION
 SELECT consumer FROM inbox_stored_throttles WHERE last_tenant = ?1

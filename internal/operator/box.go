@@ -17,8 +17,8 @@ import (
 
 // A Box is the inbox or the outbox. It is safe for concurrent use.
 //
-// The statements of the two differ in the prefix of the name, as in inbox_row and outbox_row, but have the same
-// arguments and columns. One type therefore reads both. Changes go through the stores.
+// The statements of the two differ in one word of the name, as in read_inbox_message and read_outbox_message, but
+// have the same arguments and columns. One type therefore reads both. Changes go through the stores.
 type Box struct {
 	name   string             // "inbox" or "outbox"
 	inbox  *inboxstore.Store  // nil in the outbox
@@ -117,7 +117,7 @@ func (b *Box) QueryEach(ctx context.Context, name string, args []any, each func(
 
 // LastNumber returns the highest message number in the table, or 0 if the table is empty.
 func (b *Box) LastNumber(ctx context.Context) (seq int64, err error) {
-	err = b.QueryEach(ctx, b.name+"_last", nil, func(scan func(...any) error) error { return scan(&seq) })
+	err = b.QueryEach(ctx, "read_"+b.name+"_last_number", nil, func(scan func(...any) error) error { return scan(&seq) })
 	return seq, err
 }
 

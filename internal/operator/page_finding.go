@@ -78,11 +78,11 @@ func (b *Box) stateStatements() *sqlrun.Runner { return sqlrun.New(b.work, "stat
 
 // readStored returns those of the inbox's rows seqs that exist, in ascending order.
 func readStored(ctx context.Context, statements *sqlrun.Runner, seqs []int64) ([]inbox.Finding, error) {
-	return sqlrun.Query(ctx, statements, "inbox_rows", []any{sqlrun.JSON(seqs)}, scanStored)
+	return sqlrun.Query(ctx, statements, "list_inbox_by_number", []any{sqlrun.JSON(seqs)}, scanStored)
 }
 
-// scanStored converts a row of inbox_page or inbox_rows. The state is only what the row itself shows. At becomes the
-// row's due time, and Now the database's time; comparing them tells a scheduled row from a due one.
+// scanStored converts a row of list_inbox_page or list_inbox_by_number. The state is only what the row itself shows. At
+// becomes the row's due time, and Now the database's time; comparing them tells a scheduled row from a due one.
 func scanStored(scan sqlrun.Scan) (f inbox.Finding, err error) {
 	var state string
 	var due, now storage.Time

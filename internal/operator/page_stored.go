@@ -106,8 +106,8 @@ func (l storedList) candidatePages(ctx context.Context, statements *sqlrun.Runne
 func tablePages(ctx context.Context, statements *sqlrun.Runner, after int64) iter.Seq2[[]inbox.Finding, error] {
 	return func(yield func([]inbox.Finding, error) bool) {
 		for {
-			// inbox_page returns up to MaxPage rows whose numbers are greater than after, in ascending order.
-			page, err := sqlrun.Query(ctx, statements, "inbox_page", []any{after, inboxstore.MaxPage}, scanStored)
+			// list_inbox_page returns up to MaxPage rows whose numbers are greater than after, in ascending order.
+			page, err := sqlrun.Query(ctx, statements, "list_inbox_page", []any{after, inboxstore.MaxPage}, scanStored)
 
 			// Yield a copy, because the caller filters the page in place.
 			if !yield(slices.Clone(page), err) {
@@ -131,17 +131,17 @@ func (l storedList) candidateNumbers(ctx context.Context, statements *sqlrun.Run
 
 	switch l {
 	case "canceled":
-		return query("inbox_canceled")
+		return query("list_inbox_canceled")
 	case "edited":
-		// inbox_originals returns the rows whose consumer has the suffix of an original version; see scanStored.
-		return query("inbox_originals")
+		// list_inbox_originals returns the rows whose consumer has the suffix of an original version; see scanStored.
+		return query("list_inbox_originals")
 	case "running":
-		// inbox_unfinished returns the rows whose state column has the given value.
-		return query("inbox_unfinished", "leased")
+		// list_inbox_in_state returns the rows whose state column has the given value.
+		return query("list_inbox_in_state", "leased")
 	}
 
 	// Pending, blocked, paused and scheduled rows are all stored as "accepted".
-	return query("inbox_unfinished", "accepted")
+	return query("list_inbox_in_state", "accepted")
 }
 
 // keepCandidates returns the rows of page that match f and have the list's state.

@@ -42,7 +42,7 @@ func (f Filter) startCursor(first time.Time) Cursor {
 func scanFinished(state string) listScan {
 	return func(ctx context.Context, b *Box, f Filter, rows int) ([]Row, Cursor, error) {
 		from := f.startCursor(f.Range.descendingStart())
-		found, end, err := b.queryList(ctx, b.name+"_finished",
+		found, end, err := b.queryList(ctx, "list_"+b.name+"_finished",
 			state, f.Consumer, f.Topic, f.errorSubstring(), f.MinAge.Microseconds(),
 			from.At.UnixMicro(), from.Seq, rows)
 		return f.Range.limitDescending(found, end, err)
@@ -64,7 +64,7 @@ const (
 func scanUnfinished(state string, dueInFuture bool) listScan {
 	return func(ctx context.Context, b *Box, f Filter, rows int) ([]Row, Cursor, error) {
 		from := f.startCursor(f.Range.From)
-		found, end, err := b.queryList(ctx, b.name+"_open",
+		found, end, err := b.queryList(ctx, "list_"+b.name+"_unfinished",
 			state, f.Consumer, f.Topic, f.errorSubstring(), dueInFuture,
 			from.At.UnixMicro(), from.Seq, rows, rowformat.RetrySuffix)
 		return f.Range.limitAscending(found, end, err)
@@ -99,14 +99,14 @@ func scanRescheduled(ctx context.Context, b *Box, f Filter, rows int) ([]Row, Cu
 // scanNotYetDue scans the stored messages that are not yet due, except those in the inbox's retry queues.
 func (b *Box) scanNotYetDue(ctx context.Context, f Filter, rows int) ([]Row, Cursor, error) {
 	state := "accepted"
-	suffix := "" // makes inbox_open skip the retry queues
+	suffix := "" // makes list_inbox_unfinished skip the retry queues
 	if b.name == "outbox" {
 		state = "pending"
-		suffix = rowformat.RetrySuffix // the outbox has no retry queues, but outbox_open omits rows if this is empty
+		suffix = rowformat.RetrySuffix // the outbox has no retry queues, but list_outbox_unfinished omits rows if this is empty
 	}
 
 	from := f.startCursor(f.Range.From)
-	found, end, err := b.queryList(ctx, b.name+"_open",
+	found, end, err := b.queryList(ctx, "list_"+b.name+"_unfinished",
 		state, f.Consumer, f.Topic, f.errorSubstring(), notYetDue,
 		from.At.UnixMicro(), from.Seq, rows, suffix)
 	return f.Range.limitAscending(found, end, err)
@@ -185,7 +185,7 @@ func chainScans(parts ...listScan) listScan {
 // scanFailureRecords scans the inbox's table of failed deliveries, latest failure first.
 func scanFailureRecords(ctx context.Context, b *Box, f Filter, rows int) ([]Row, Cursor, error) {
 	from := f.startCursor(f.Range.descendingStart())
-	found, end, err := b.queryList(ctx, "inbox_failed",
+	found, end, err := b.queryList(ctx, "list_inbox_failing",
 		f.Consumer, f.Topic, f.errorSubstring(), f.MinAge.Microseconds(),
 		from.At.UnixMicro(), from.consumer, from.id, rows)
 	return f.Range.limitDescending(found, end, err)
@@ -204,7 +204,7 @@ func scanProcessed(ctx context.Context, b *Box, f Filter, rows int) ([]Row, Curs
 	}
 
 	from := f.startCursor(f.Range.descendingStart())
-	found, end, err := b.queryList(ctx, "inbox_handled", f.Consumer, from.At.UnixMicro(), from.consumer, from.id, rows)
+	found, end, err := b.queryList(ctx, "list_inbox_processed", f.Consumer, from.At.UnixMicro(), from.consumer, from.id, rows)
 	return f.Range.limitDescending(found, end, err)
 }
 

@@ -28,7 +28,7 @@ type Message struct {
 // Read returns the message with the number seq in any state, or [ErrNotFound]. It runs one query, so the result has
 // only what the message's own row shows; see [Box.Status].
 func (b *Box) Read(ctx context.Context, seq int64, withPayload bool) (m Message, err error) {
-	err = b.QueryEach(ctx, b.name+"_row", []any{seq, withPayload}, func(scan func(...any) error) (err error) {
+	err = b.QueryEach(ctx, "read_"+b.name+"_message", []any{seq, withPayload}, func(scan func(...any) error) (err error) {
 		m.Row.Row, m.Details, err = msgrow.ScanDetails(scan)
 		return err
 	})

@@ -99,7 +99,7 @@ func (c *gatedClaim) run(ctx context.Context) error {
 func (c *gatedClaim) lockConsumerRow(ctx context.Context) error {
 	r := &c.row
 	var ignored string // on PostgreSQL, the last column changes the planner settings and a timeout
-	_, err := c.db.Row(ctx, "lock", []any{c.cfg.Consumer},
+	_, err := c.db.Row(ctx, "lock_throttle", []any{c.cfg.Consumer},
 		&r.usedTokens, &r.lastStartAt, &r.spareWorkers, &r.lastTenant, &r.limitName, &r.limitedAt, &c.now, &ignored)
 	if err != nil {
 		return err
@@ -151,9 +151,9 @@ func (c *gatedClaim) rewindMarks(ctx context.Context) {
 // A replica without a throttle does not change the consumer's row, so its leases may count only from the next full
 // claim.
 func (c *gatedClaim) leasesQuery() (statement string, args []any) {
-	statement, marked := c.chooseStatement("leases")
+	statement, marked := c.chooseStatement("list_leases")
 	if !marked || c.leasesReadAt == 0 {
-		return "leases", []any{c.queue, c.now}
+		return "list_leases", []any{c.queue, c.now}
 	}
 
 	// A NULL endsAfter skips the search for the second kind. That search is needless if no rule can limit the running
@@ -241,7 +241,7 @@ func (c *gatedClaim) lease(ctx context.Context, state string, seqs []int64) ([]i
 	leaseEnd := c.now + c.request.Lease.Microseconds()
 	args := []any{c.queue, c.now, sqlrun.JSON(seqs), state, owner, c.request.LeaseToken, leaseEnd}
 
-	return sqlrun.All(ctx, c.db, "lease", args, func(scan sqlrun.Scan) (int64, error) {
+	return sqlrun.All(ctx, c.db, "claim_rows", args, func(scan sqlrun.Scan) (int64, error) {
 		return c.request.ScanRow(scan)
 	})
 }
@@ -260,7 +260,7 @@ func (c *gatedClaim) restoreTenantRates(ctx context.Context, tenants []*tenant) 
 		return nil
 	}
 
-	return c.db.Each(ctx, "rates", []any{c.cfg.Consumer, sqlrun.JSON(names)}, func(scan sqlrun.Scan) error {
+	return c.db.Each(ctx, "list_rates", []any{c.cfg.Consumer, sqlrun.JSON(names)}, func(scan sqlrun.Scan) error {
 		var name string
 		var used float64
 		var startedAt int64
@@ -294,7 +294,7 @@ func (c *gatedClaim) saveUsage(ctx context.Context, stored consumerRow) error {
 	}
 
 	if *r != stored {
-		_, err := c.db.Exec(ctx, "save",
+		_, err := c.db.Exec(ctx, "save_throttle",
 			c.cfg.Consumer, r.usedTokens, r.lastStartAt, r.spareWorkers, r.lastTenant, r.limitName, r.limitedAt)
 		if err != nil {
 			return err

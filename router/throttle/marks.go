@@ -26,7 +26,7 @@ type mark struct {
 type tenantRange struct {
 	Tenant string `json:"tenant"`
 	mark
-	// Ready is true if the tenant could start a row when its mark was set. The statement tenants_marked then skips
+	// Ready is true if the tenant could start a row when its mark was set. The statement list_tenants_marked then skips
 	// the check of the row's ordering key until the tenant has had its turn. That check is costly, because it reads
 	// the index entries of the key's finished rows.
 	Ready  bool    `json:"ready,omitempty"`
@@ -107,7 +107,7 @@ func (m *marks) earliest() int64 {
 	return due
 }
 
-// rangesFrom returns the argument of the statement tenants_marked: ranges that cover the tenant and all later
+// rangesFrom returns the argument of the statement list_tenants_marked: ranges that cover the tenant and all later
 // tenants. It first makes a range begin at the tenant.
 func (m *marks) rangesFrom(tenant string) []tenantRange {
 	first := m.ensureRange(tenant)
@@ -126,7 +126,7 @@ func (m *marks) rangesFrom(tenant string) []tenantRange {
 	return ranges
 }
 
-// recordPage moves the marks to the result of the statement tenants_marked, which was asked for the tenants
+// recordPage moves the marks to the result of the statement list_tenants_marked, which was asked for the tenants
 // starting at the name in from. Each tenant in page gets the mark of its first row. The tenants between those had
 // no rows, so their marks move to now. If isLast is set, so do the marks of all later tenants. Otherwise page
 // must not be empty.
@@ -150,7 +150,7 @@ func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int
 	}
 }
 
-// recordDueRows moves the marks to the result of the statement newest_marked. rows must have every row that was due
+// recordDueRows moves the marks to the result of the statement list_newest_marked. rows must have every row that was due
 // at the time now, newest first. An incomplete list would move a mark past an unclaimed row.
 func (m *marks) recordDueRows(rows []tenantEntry, now int64) {
 	// A tenant that is not among the rows has none before now.

@@ -47,7 +47,7 @@ type tenant struct {
 	rows        []int64 // the rows that can start, oldest first
 	hasMoreRows bool    // it may have other such rows
 
-	// To save work, the statement oldest_marked checks only as many ordering keys as the claim needs.
+	// To save work, the statement list_oldest_marked checks only as many ordering keys as the claim needs.
 	hasUncheckedRows bool // the last read has left spare rows unchecked, so the field rows omits them
 	leaseFailed      bool // the claim has failed to lease a picked row, so the next read checks all spare rows
 }

@@ -16,14 +16,14 @@ import (
 // different arguments and columns. Tenants with adjacent names can share a mark, and form a range. The results move the
 // marks only if s.sortsLikeGo is set, because those ranges are valid only if the database sorts names as Go does.
 
-// tenantEntry is a result row of the statements tenants and newest.
+// tenantEntry is a result row of the statements list_tenants and list_newest.
 type tenantEntry struct {
 	name  string
 	ready bool // the tenant may have a row that can start
 	mark  mark // of that tenant's row; zero unless the statement has marks
 }
 
-// readEntries runs the statement tenants or newest. args follow the queue and the current time.
+// readEntries runs the statement list_tenants or list_newest. args follow the queue and the current time.
 func (s *tenantSearch) readEntries(ctx context.Context, statement string, marked bool, args ...any) ([]tenantEntry, error) {
 	args = append([]any{s.queue, s.now}, args...)
 
@@ -41,7 +41,7 @@ func (s *tenantSearch) readEntries(ctx context.Context, statement string, marked
 // readTenants returns a page of the tenants with unclaimed rows, in the order of their names. The page begins at
 // the name in from. readTenants also moves the tenants' marks to the rows that it has found.
 func (s *tenantSearch) readTenants(ctx context.Context, from string) ([]tenantEntry, error) {
-	statement, marked := s.chooseStatement("tenants")
+	statement, marked := s.chooseStatement("list_tenants")
 	if !marked {
 		return s.readEntries(ctx, statement, marked, from, s.budget.tenants)
 	}
@@ -73,7 +73,7 @@ const (
 // appear several times. A page has up to s.budget.tenants rows. The statement with marks skips the rows before the
 // earliest mark. A page that is not full has every due row, so readNewest then also moves the marks to those rows.
 func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEntry, error) {
-	statement, marked := s.chooseStatement("newest")
+	statement, marked := s.chooseStatement("list_newest")
 	if !marked {
 		return s.readEntries(ctx, statement, marked, s.budget.tenants)
 	}
@@ -95,7 +95,7 @@ func (s *tenantSearch) readNewest(ctx context.Context, roughly bool) ([]tenantEn
 // If the tenant has no due row, it removes the tenant from the gate's recent tenants. It also makes the marks forget
 // that the tenant's first row is ready (see [marks.beginTurn]), and can move the tenant's key cursor through readKeys.
 func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
-	// The statement oldest returns the oldest due, unclaimed rows of the tenant, up to limit, and whether each is
+	// The statement list_oldest returns the oldest due, unclaimed rows of the tenant, up to limit, and whether each is
 	// ready.
 	want := min(t.allowedStarts(), s.allowedStarts())
 	limit := want + spareRows
@@ -106,7 +106,7 @@ func (s *tenantSearch) readRows(ctx context.Context, t *tenant) error {
 	// blocked. If the claim has already failed to lease one of the tenant's rows (t.leaseFailed), it needs the spare
 	// rows as replacements, so all rows are checked.
 	maxChecks := limit
-	statement, marked := s.chooseStatement("oldest")
+	statement, marked := s.chooseStatement("list_oldest")
 	if marked {
 		if !t.leaseFailed {
 			maxChecks = want + 1 // the extra row shows whether the tenant has more rows that can start
@@ -217,10 +217,10 @@ func (s *tenantSearch) readKeys(ctx context.Context, t *tenant) error {
 // rows without a key. next names the following page, or is "" after the last. found reports whether the page has
 // an unblocked key.
 func (s *tenantSearch) readKeyPage(ctx context.Context, t *tenant, page string) (next string, found bool, err error) {
-	// The statement heads returns the first row of each of the budget.keys ordering keys after page, and as many of the
-	// oldest due rows without a key.
+	// The statement list_heads returns the first row of each of the budget.keys ordering keys after page, and as many
+	// of the oldest due rows without a key.
 	args := []any{s.queue, s.now, t.name, s.budget.keys, page}
-	statement, marked := s.chooseStatement("heads")
+	statement, marked := s.chooseStatement("list_heads")
 	if marked {
 		from := s.marks.beginTurn(t.name)
 		args = append(args, from.Due, from.Seq)

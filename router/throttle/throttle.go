@@ -190,7 +190,7 @@ func (s *subscriber) checkTables(ctx context.Context) error {
 	defer cancel()
 
 	var installed bool
-	if _, err := s.db.RowInReadTx(ctx, "installed", nil, &installed); err != nil {
+	if _, err := s.db.RowInReadTx(ctx, "is_installed", nil, &installed); err != nil {
 		return fmt.Errorf("throttle: check the tables: %w", err)
 	}
 

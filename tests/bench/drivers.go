@@ -73,8 +73,8 @@ func plainKey(id string) []any { return []any{consumer, id} }
 func sameStaging(t *T) *staging {
 	queries, err := dialect.Postgres.Queries("inbox.sql")
 	require.NoError(t, err)
-	require.Contains(t, queries, "begin")
-	return &staging{queries["begin"], func(id string) []any { return []any{"5000ms", consumer, id, "", nil, nil} }, true, true}
+	require.Contains(t, queries, "insert_inbox_row")
+	return &staging{queries["insert_inbox_row"], func(id string) []any { return []any{"5000ms", consumer, id, "", nil, nil} }, true, true}
 }
 
 func fresh(state *string) bool { return state != nil && *state == "fresh" }

@@ -392,7 +392,8 @@ func (s *inboxStatements) purges(t *testing.T) {
 	require.Positive(t, removed)
 }
 
-// sharedLookup runs find_stored and summarize_stored directly, because the store hides their errors with a fallback.
+// sharedLookup runs find_stored_keys_and_ids and summarize_stored directly, because the store hides their errors with a
+// fallback.
 func (s *inboxStatements) sharedLookup(t *testing.T) {
 	queries, err := s.work.Dialect().Load("retry.sql")
 	require.NoError(t, err)
@@ -411,7 +412,7 @@ func (s *inboxStatements) sharedLookup(t *testing.T) {
 	s.do(t, func(ctx context.Context) error {
 		conn, err := backend.Of(s.work).StoreConn(ctx)
 		require.NoError(t, err)
-		rows, err := conn.Query(ctx, queries["find_stored"], rowformat.RetryQueue(hostile), hostile, string(list),
+		rows, err := conn.Query(ctx, queries["find_stored_keys_and_ids"], rowformat.RetryQueue(hostile), hostile, string(list),
 			string(list))
 		require.NoError(t, err)
 

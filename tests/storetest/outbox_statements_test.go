@@ -43,8 +43,8 @@ func TestD8_OutboxStatementsInEveryMode(t *testing.T) {
 			}
 			rich.Message.Metadata.Set(hostile, hostile)
 
-			batch := []outboxstore.Envelope{rich, rich} // duplicates exercise the "find" statement
-			for i := range 1001 {                       // too many for one statement, which exercises "reserve"
+			batch := []outboxstore.Envelope{rich, rich} // duplicates exercise the "find_duplicates" statement
+			for i := range 1001 {                       // too many for one statement, which exercises "reserve_numbers"
 				batch = append(batch, outboxstore.Envelope{Topic: "t", Message: message.NewMessage(fmt.Sprint(i), nil)})
 			}
 

@@ -12,10 +12,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// D8: a dialect that adds its own append to the built-in file also has append_binary.
+// D8: a dialect that adds its own append_hex to the built-in file also has append_binary.
 func TestD8_CustomAppendTakesPrecedence(t *testing.T) {
 	const custom = `
--- name: append
+-- name: append_hex
 SELECT no_such_function(?1, ?2);
 `
 

@@ -134,10 +134,10 @@ func listStatementsReturnTheTenant(t *testing.T, b *storedBench) {
 	future := time.Now().Add(time.Hour).UnixMicro()
 	past := time.Now().Add(-time.Hour).UnixMicro()
 	argsByStatement := map[string][]any{
-		"inbox_finished": {"dead", unfiltered, unfiltered, unfiltered, anyAge, future, noSeq, limit},
-		"inbox_open":     {"accepted", unfiltered, unfiltered, unfiltered, notYetDue, past, noSeq, limit, rowformat.RetrySuffix},
-		"inbox_failed":   {unfiltered, unfiltered, unfiltered, anyAge, future, noName, noName, limit},
-		"inbox_handled":  {unfiltered, future, noName, noName, limit},
+		"list_inbox_finished":   {"dead", unfiltered, unfiltered, unfiltered, anyAge, future, noSeq, limit},
+		"list_inbox_unfinished": {"accepted", unfiltered, unfiltered, unfiltered, notYetDue, past, noSeq, limit, rowformat.RetrySuffix},
+		"list_inbox_failing":    {unfiltered, unfiltered, unfiltered, anyAge, future, noName, noName, limit},
+		"list_inbox_processed":  {unfiltered, future, noName, noName, limit},
 	}
 
 	for name, args := range argsByStatement {

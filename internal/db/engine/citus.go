@@ -21,7 +21,7 @@ const DistributionRemedy = "run SELECT undistribute_table('name') for each table
 // so a crash between the two commits retains the handler's write and loses its inbox row.
 func Distribution(ctx context.Context, d dialect.Dialect, read Reader) (string, error) {
 	queries, _ := d.Queries("database.sql") // the stores report a dialect that does not load
-	query := queries["distributed_tables"]
+	query := queries["list_distributed_tables"]
 	if query == "" || detect(ctx, d, read) != citus {
 		return "", nil
 	}

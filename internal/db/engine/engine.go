@@ -67,7 +67,7 @@ func Cause(ctx context.Context, d dialect.Dialect, read Reader) string {
 // detect returns the name of the server's engine if that is unsupported, and otherwise "".
 func detect(ctx context.Context, d dialect.Dialect, read Reader) string {
 	queries, _ := d.Queries("database.sql") // the stores report a dialect that does not load
-	query := queries["server_version"]
+	query := queries["read_server_version"]
 	if query == "" {
 		return ""
 	}

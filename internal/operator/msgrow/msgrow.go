@@ -24,7 +24,7 @@ type Row struct {
 // Canceled reports whether the message was canceled.
 func (r Row) Canceled() bool { return r.State == "canceled" }
 
-// Scan reads a row of a list statement, such as outbox_finished.
+// Scan reads a row of a list statement, such as list_outbox_finished.
 func Scan(scan sqlrun.Scan) (Row, error) { return scanRow(scan) }
 
 // scanRow reads the columns of a [Row], and any further columns into more.
@@ -49,7 +49,7 @@ type Details struct {
 	Payload                                                 []byte
 }
 
-// ScanDetails reads the row of inbox_row or outbox_row.
+// ScanDetails reads the row of read_inbox_message or read_outbox_message.
 func ScanDetails(scan sqlrun.Scan) (r Row, d Details, err error) {
 	var occurred, finished storage.Time
 	r, err = scanRow(scan, &d.IdempotencyKey, &d.OrderingKey, &d.ContentType, &d.Source, &d.Owner,

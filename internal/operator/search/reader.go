@@ -90,7 +90,7 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 	batch := make(map[int64]Message, len(seqs))
 	err := r.db.InReadTx(ctx, func(ctx context.Context) error {
 		args := []any{sqlrun.JSON(seqs), len(seqs), batchBytes}
-		return r.db.Each(ctx, r.box+"_contents", args, func(scan sqlrun.Scan) error {
+		return r.db.Each(ctx, "read_"+r.box+"_contents", args, func(scan sqlrun.Scan) error {
 			var m Message
 			err := scan(&m.Seq, &m.Queue, &m.Topic, &m.MessageID, &m.State, &m.LastError, &m.Metadata, &m.Payload)
 			batch[m.Seq] = m
@@ -105,14 +105,14 @@ func (r *Reader) readBatch(ctx context.Context, seqs []int64) (map[int64]Message
 func (r *Reader) Newest(ctx context.Context, before int64, limit int) ([]msgrow.Row, error) {
 	args := []any{before, limit}
 	if r.db.HasSharedReadTx(ctx) {
-		return sqlrun.All(ctx, r.db, r.box+"_newest", args, msgrow.Scan)
+		return sqlrun.All(ctx, r.db, "list_"+r.box+"_newest", args, msgrow.Scan)
 	}
-	return sqlrun.AllInNewTx(ctx, r.db, r.box+"_newest", args, msgrow.Scan, uow.ReadOnly())
+	return sqlrun.AllInNewTx(ctx, r.db, "list_"+r.box+"_newest", args, msgrow.Scan, uow.ReadOnly())
 }
 
 // Now returns the database's time.
 func (r *Reader) Now(ctx context.Context) (time.Time, error) {
 	var now storage.Time
-	_, err := r.db.RowInReadTx(ctx, "clock", nil, &now)
+	_, err := r.db.RowInReadTx(ctx, "read_clock", nil, &now)
 	return now.UTC(), err
 }

@@ -201,6 +201,6 @@ func (q *Queue) applyPlannerSettings(ctx context.Context) error {
 	if !q.sql.hasBeforeClaim {
 		return nil
 	}
-	// before_claim changes only the settings of the transaction, and no rows.
-	return q.db.RunOrDefer(ctx, "before_claim")
+	// use_indexes_to_claim changes only the settings of the transaction, and no rows.
+	return q.db.RunOrDefer(ctx, "use_indexes_to_claim")
 }

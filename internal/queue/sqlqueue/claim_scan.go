@@ -63,7 +63,7 @@ func (c *unfilteredClaim) quickReadFindsNothing(ctx context.Context) bool {
 
 	// If the statement returns no row, assume that there is something to claim.
 	claimable := true
-	_, err := q.db.RowWithoutTx(ctx, "claimable", q.WithName(c.pos.From, c.pos.KeysFrom), &claimable)
+	_, err := q.db.RowWithoutTx(ctx, "has_claimable_rows", q.WithName(c.pos.From, c.pos.KeysFrom), &claimable)
 	if err != nil {
 		return false // the claim runs, and reports its own error
 	}
@@ -329,11 +329,11 @@ func (c *unfilteredClaim) leaseOne(ctx context.Context, statement claimStatement
 	leaseToken := rand.Text()
 
 	// The variant needs the planner settings only on a small table, so it may save their round trip. The statement
-	// before_claim_one measures the table. The previous settings are not restored, because only the claim uses this
+	// use_indexes_to_claim_one measures the table. The previous settings are not restored, because only the claim uses this
 	// transaction. While the table is known to be small, the usual settings apply, which pgx sends with the claim.
-	mayBeLarge := q.sql.hasBeforeClaimOne && !q.db.IsKnownSmall("before_claim_one")
+	mayBeLarge := q.sql.hasBeforeClaimOne && !q.db.IsKnownSmall("use_indexes_to_claim_one")
 	if mayBeLarge {
-		if _, err := q.db.UseIndexesIfSmall(ctx, "before_claim_one"); err != nil {
+		if _, err := q.db.UseIndexesIfSmall(ctx, "use_indexes_to_claim_one"); err != nil {
 			return claimResult{}, err
 		}
 	} else if err := c.applyPlannerSettingsOnce(ctx); err != nil {

@@ -84,7 +84,7 @@ func (q *Queue) runFilteredClaim(ctx context.Context, request queue.ClaimRequest
 	// Read the database's time before a full claim. That claim covers the rows that are due by then, so the next claims
 	// resume at this time.
 	if c.pos.Full {
-		err := q.db.Each(ctx, "clock", nil, func(scan sqlrun.Scan) error { return scan(&c.result.Clock) })
+		err := q.db.Each(ctx, "read_clock", nil, func(scan sqlrun.Scan) error { return scan(&c.result.Clock) })
 		if err != nil {
 			return err
 		}
@@ -104,7 +104,7 @@ func (q *Queue) runFilteredClaim(ctx context.Context, request queue.ClaimRequest
 func (q *Queue) searchKeys(ctx context.Context, c *filteredClaim) error {
 	var key *string
 	var oldest sql.NullInt64
-	statement := "claimable_keys"
+	statement := "list_claimable_keys"
 	args := []any{c.filterJSON, c.pos.AfterKey, cursor.MaxKeys}
 	dest := []any{&key}
 
@@ -112,7 +112,7 @@ func (q *Queue) searchKeys(ctx context.Context, c *filteredClaim) error {
 	// rows. It also returns the lowest number of an unfinished row, from which the cursor computes the next mark.
 	c.result.CanMark = q.sql.hasClaimableKeysMarked
 	if c.result.CanMark {
-		statement = "claimable_keys_marked"
+		statement = "list_claimable_keys_marked"
 		args = append(args, c.pos.KeysFrom)
 		dest = append(dest, &oldest)
 	}

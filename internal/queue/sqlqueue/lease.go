@@ -53,7 +53,7 @@ func (q *Queue) Release(ctx context.Context, releases []queue.Release) (int, err
 		}
 	}
 
-	n, err := q.updateLeasedRows(ctx, leaseChange{op: "release", statement: "release"}, list)
+	n, err := q.updateLeasedRows(ctx, leaseChange{op: "release", statement: "release_claims"}, list)
 
 	// Released rows may be due before the position at which claims resume. Rewind after an error too, because a
 	// failed release may have committed.
@@ -64,17 +64,17 @@ func (q *Queue) Release(ctx context.Context, releases []queue.Release) (int, err
 
 // Renew makes the leases expire after the duration lease, measured from now on the database clock.
 func (q *Queue) Renew(ctx context.Context, leases []queue.Lease, lease time.Duration) (int, error) {
-	return q.updateLeasedRows(ctx, leaseChange{op: "renew", statement: "renew"}, wireLeases(leases), lease.Microseconds())
+	return q.updateLeasedRows(ctx, leaseChange{op: "renew", statement: "renew_claims"}, wireLeases(leases), lease.Microseconds())
 }
 
 // Reject counts a rejection for each row, stores the error, and schedules the retry or makes the row dead. In the outbox,
 // the same transaction adds the errors to the history.
 func (q *Queue) Reject(ctx context.Context, rejections []storage.Rejection) (int, error) {
-	change := leaseChange{op: "reject", statement: "reject", afterUpdate: q.recordInHistory}
+	change := leaseChange{op: "reject", statement: "reject_claims", afterUpdate: q.recordInHistory}
 	return q.updateLeasedRows(ctx, change, wireRejections(rejections))
 }
 
-// wireRejections converts rejections to the argument of the reject statement.
+// wireRejections converts rejections to the argument of the statement reject_claims.
 func wireRejections(rejections []storage.Rejection) []wireLease {
 	list := make([]wireLease, len(rejections))
 	for i, r := range rejections {

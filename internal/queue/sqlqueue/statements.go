@@ -20,14 +20,15 @@ type statements struct {
 	// ordering keys ignores rows. They then return an extra column, from which the next mark is computed.
 	takesKeyMark bool
 
-	// hasBeforeClaim is true if the statement before_claim, which makes the planner use indexes, must precede a claim.
+	// hasBeforeClaim is true if the statement use_indexes_to_claim, which makes the planner use indexes, must precede a
+	// claim.
 	hasBeforeClaim    bool
-	hasBeforeClaimOne bool // the same for before_claim_one and single-row claims; it acts only on a small table
+	hasBeforeClaimOne bool // the same for use_indexes_to_claim_one and single-row claims; it acts only on a small table
 
 	// hasClaimable is true if the dialect has the statement of that name: a cheap read that can spare a poll its
 	// transaction.
 	hasClaimable           bool
-	hasClaimableKeysMarked bool // a filtered claim can use a key mark too, through claimable_keys_marked
+	hasClaimableKeysMarked bool // a filtered claim can use a key mark too, through list_claimable_keys_marked
 
 	complete, remove completeStatement // remove deletes the published rows instead of retaining them
 }
@@ -72,10 +73,10 @@ func chooseStatements(db *sqlrun.Runner, box storage.Box) *statements {
 		claimKeyless:           claim("claim_keyless"),
 		claimDueKeys:           claim("claim_due_keys"),
 		takesKeyMark:           db.Has("claim_marked"),
-		hasBeforeClaim:         db.Has("before_claim"),
-		hasBeforeClaimOne:      db.Has("before_claim_one"),
-		hasClaimable:           db.Has("claimable"),
-		hasClaimableKeysMarked: db.Has("claimable_keys_marked"),
+		hasBeforeClaim:         db.Has("use_indexes_to_claim"),
+		hasBeforeClaimOne:      db.Has("use_indexes_to_claim_one"),
+		hasClaimable:           db.Has("has_claimable_rows"),
+		hasClaimableKeysMarked: db.Has("list_claimable_keys_marked"),
 		complete:               complete("complete"),
 		remove:                 complete("remove"),
 	}

@@ -16,7 +16,7 @@ type Stats struct {
 func (q *Queue) Stats(ctx context.Context, limit int) (Stats, error) {
 	var stats Stats
 	var ageMicros sql.NullInt64 // of the oldest unclaimed row; it can be NULL if no row is due
-	_, err := q.db.RowInReadTx(ctx, "stats", q.WithName(limit), &stats.Pending, &stats.Leased, &stats.Dead, &ageMicros)
+	_, err := q.db.RowInReadTx(ctx, "count_backlog", q.WithName(limit), &stats.Pending, &stats.Leased, &stats.Dead, &ageMicros)
 	if err != nil {
 		return Stats{}, err
 	}

@@ -207,7 +207,7 @@ func (w *heartbeatWriter) deleteIfUnused() error {
 	ctx, cancel := context.WithTimeout(context.Background(), stopGrace)
 	defer cancel()
 
-	_, err := w.table.db.ExecInNewTx(ctx, "delete", w.heartbeat.ID)
+	_, err := w.table.db.ExecInNewTx(ctx, "delete_heartbeat", w.heartbeat.ID)
 	return err
 }
 

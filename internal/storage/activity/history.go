@@ -54,7 +54,7 @@ func NewHistory(work *uow.UnitOfWork, box storage.Box) *History {
 		db:           db,
 		purgeSQL:     sqlrun.New(work, purge.File),
 		pace:         purge.NewPacer(work),
-		beforeRecord: db.FirstAvailable("before_record"),
+		beforeRecord: db.FirstAvailable("lock_attempts_table"),
 	}
 }
 
@@ -85,7 +85,7 @@ func (h *History) Record(
 			}
 		}
 
-		return h.insertAndTrim(ctx, "record", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
+		return h.insertAndTrim(ctx, "insert_inbox_attempt", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
 	})
 
 	return succeeded && isWanted, err
@@ -95,7 +95,7 @@ func (h *History) Record(
 // the transaction of ctx must already have stored the rejections. It returns the same errors as [History.Record].
 func (h *History) RecordRejections(ctx context.Context, seqs []int64) error {
 	_, err := h.tryInSavepoint(ctx, func(ctx context.Context) error {
-		return h.insertAndTrim(ctx, "record_rejections", sqlrun.JSON(seqs))
+		return h.insertAndTrim(ctx, "insert_outbox_attempts", sqlrun.JSON(seqs))
 	})
 	return err
 }
@@ -161,7 +161,7 @@ func (h *History) insertAndTrim(ctx context.Context, statement string, args ...a
 		return nil
 	}
 
-	_, err = h.db.Exec(ctx, "trim", string(h.box), sqlrun.JSON(toTrim), maxErrorsPerMessage)
+	_, err = h.db.Exec(ctx, "trim_attempts", string(h.box), sqlrun.JSON(toTrim), maxErrorsPerMessage)
 	return err
 }
 
@@ -186,7 +186,7 @@ func (h *History) Attempts(ctx context.Context, field, name, messageID string) (
 	}
 
 	args := []any{string(h.box), name, messageID, maxErrorsPerMessage}
-	return sqlrun.Query(ctx, h.db, "read", args, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
+	return sqlrun.Query(ctx, h.db, "list_attempts", args, func(scan sqlrun.Scan) (a inbox.Attempt, err error) {
 		var at storage.Time
 		err = scan(&a.Number, &at, &a.Error)
 		a.At = at.UTC()
@@ -205,11 +205,11 @@ func (h *History) Purge(ctx context.Context, errorRetention time.Duration, chunk
 	ctx = uow.Detach(ctx)
 
 	// The counts have rows that cover a minute, for the chart of an hour, and rows that cover an hour, for the chart of a
-	// day. delete_counts deletes only the rows that cover as many minutes as its last argument.
+	// day. purge_counts deletes only the rows that cover as many minutes as its last argument.
 	return errors.Join(
-		h.purgeTable(ctx, errorRetention, chunk, "delete_attempts"),
-		h.purgeTable(ctx, countsRetention, chunk, "delete_counts", Hour.Minutes),
-		h.purgeTable(ctx, countsRetention, chunk, "delete_counts", Day.Minutes),
+		h.purgeTable(ctx, errorRetention, chunk, "purge_attempts"),
+		h.purgeTable(ctx, countsRetention, chunk, "purge_counts", Hour.Minutes),
+		h.purgeTable(ctx, countsRetention, chunk, "purge_counts", Day.Minutes),
 	)
 }
 

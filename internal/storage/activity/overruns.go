@@ -89,7 +89,7 @@ func (t *Overruns) ReportUntilCanceled(ctx context.Context, o Overrun, logger wa
 // delete deletes the row with the given id.
 func (t *Overruns) delete(ctx context.Context, id string) error {
 	return t.db.Do(ctx, func(ctx context.Context) error {
-		_, err := t.db.Exec(ctx, "delete", id)
+		_, err := t.db.Exec(ctx, "delete_overrun", id)
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 }
@@ -99,7 +99,7 @@ func (t *Overruns) delete(ctx context.Context, id string) error {
 // skips rows that another transaction has locked.
 func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) error {
 	return t.db.Do(ctx, func(ctx context.Context) error {
-		if _, err := t.db.Exec(ctx, "write", id, o.Consumer, o.Seq, o.Running.Microseconds()); err != nil {
+		if _, err := t.db.Exec(ctx, "write_overrun", id, o.Consumer, o.Seq, o.Running.Microseconds()); err != nil {
 			return err
 		}
 		if !prune {
@@ -107,13 +107,13 @@ func (t *Overruns) Write(ctx context.Context, id string, o Overrun, prune bool) 
 		}
 
 		args := []any{HeartbeatExpiry.Microseconds(), pruneChunk}
-		expiredIDs, err := sqlrun.All(ctx, t.db, "lock_expired", args, sqlrun.Column[string])
+		expiredIDs, err := sqlrun.All(ctx, t.db, "lock_expired_overruns", args, sqlrun.Column[string])
 		if err != nil {
 			return err
 		}
 
 		for _, expiredID := range expiredIDs {
-			if _, err := t.db.Exec(ctx, "delete", expiredID); err != nil {
+			if _, err := t.db.Exec(ctx, "delete_overrun", expiredID); err != nil {
 				return err
 			}
 		}
@@ -143,7 +143,7 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 		return r, err
 	}
 
-	rows, err := sqlrun.QuerySmallTable(ctx, t.db, "read", []any{MaxOverrunsRead, HeartbeatExpiry.Microseconds()}, scanRow)
+	rows, err := sqlrun.QuerySmallTable(ctx, t.db, "list_heartbeats_and_overruns", []any{MaxOverrunsRead, HeartbeatExpiry.Microseconds()}, scanRow)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -167,7 +167,7 @@ func (t *Overruns) Read(ctx context.Context) (heartbeats []Heartbeat, overruns [
 
 // MessageID returns the ID of the stored message seq, or "" if its row is deleted.
 func (t *Overruns) MessageID(ctx context.Context, seq int64) (string, error) {
-	ids, err := sqlrun.Query(ctx, t.db, "message_id", []any{seq}, sqlrun.Column[string])
+	ids, err := sqlrun.Query(ctx, t.db, "read_message_id", []any{seq}, sqlrun.Column[string])
 	if err != nil {
 		return "", err
 	}

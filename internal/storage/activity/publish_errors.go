@@ -39,7 +39,7 @@ func (p *PublishErrors) AddTo(
 		return f, err
 	}
 
-	failures, err := sqlrun.Query(ctx, p.db, "outage_errors", []any{limit}, scanFailure)
+	failures, err := sqlrun.Query(ctx, p.db, "list_outage_errors", []any{limit}, scanFailure)
 	if err != nil {
 		return found, err
 	}

@@ -72,7 +72,7 @@ func NewHeartbeatTable(work *uow.UnitOfWork) *HeartbeatTable {
 
 // Read returns the heartbeats, newest first.
 func (r *HeartbeatTable) Read(ctx context.Context) ([]Heartbeat, error) {
-	return sqlrun.QuerySmallTable(ctx, r.db, "read", []any{maxHeartbeatsRead}, scanHeartbeat)
+	return sqlrun.QuerySmallTable(ctx, r.db, "list_heartbeats", []any{maxHeartbeatsRead}, scanHeartbeat)
 }
 
 func scanHeartbeat(scan sqlrun.Scan) (h Heartbeat, err error) {
@@ -112,7 +112,7 @@ func (r *HeartbeatTable) write(ctx context.Context, h Heartbeat, prune bool, bef
 
 	return r.db.Do(ctx, func(ctx context.Context) error {
 		beforeLock()
-		_, err := r.db.Exec(ctx, "write", h.ID, h.Name, h.Host, h.Version, consumers, h.PurgeLag.Microseconds(),
+		_, err := r.db.Exec(ctx, "write_heartbeat", h.ID, h.Name, h.Host, h.Version, consumers, h.PurgeLag.Microseconds(),
 			h.Report.Forwards, h.Report.Standalone, timeouts)
 		if err != nil {
 			return err
@@ -127,16 +127,16 @@ func (r *HeartbeatTable) write(ctx context.Context, h Heartbeat, prune bool, bef
 
 // deleteObsolete deletes up to pruneChunk obsolete heartbeats, in the transaction of ctx.
 func (r *HeartbeatTable) deleteObsolete(ctx context.Context) error {
-	all, err := sqlrun.All(ctx, r.db, "read", []any{maxHeartbeatsRead}, scanHeartbeat)
+	all, err := sqlrun.All(ctx, r.db, "list_heartbeats", []any{maxHeartbeatsRead}, scanHeartbeat)
 	if err != nil {
 		return err
 	}
 
 	_, obsolete := SplitObsolete(all)
 	for _, h := range obsolete[:min(len(obsolete), pruneChunk)] {
-		// "lock_expired" locks the heartbeat's row, and finds none if the heartbeat has been renewed or another
+		// "lock_expired_heartbeat" locks the heartbeat's row, and finds none if the heartbeat has been renewed or another
 		// transaction locks it. The column that it returns is not needed.
-		locked, err := r.db.Row(ctx, "lock_expired", []any{h.ID, HeartbeatExpiry.Microseconds()}, new(string))
+		locked, err := r.db.Row(ctx, "lock_expired_heartbeat", []any{h.ID, HeartbeatExpiry.Microseconds()}, new(string))
 		if err != nil {
 			return err
 		}
@@ -144,7 +144,7 @@ func (r *HeartbeatTable) deleteObsolete(ctx context.Context) error {
 			continue
 		}
 
-		if _, err := r.db.Exec(ctx, "delete", h.ID); err != nil {
+		if _, err := r.db.Exec(ctx, "delete_heartbeat", h.ID); err != nil {
 			return err
 		}
 	}

@@ -52,7 +52,7 @@ func (t *CountsTable) add(ctx context.Context, snapshots map[string]countsSnapsh
 	// All replicas update the same rows. Under Read Committed they wait for each other, whereas a stricter isolation
 	// level would abort all but one of them.
 	return t.db.Do(ctx, func(ctx context.Context) error {
-		_, err := t.db.Exec(ctx, "add", sqlrun.JSON(entries))
+		_, err := t.db.Exec(ctx, "add_counts", sqlrun.JSON(entries))
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 }
@@ -93,7 +93,7 @@ func (t *CountsTable) Read(ctx context.Context, box storage.Box, r Range) (map[s
 		return x, err
 	}
 
-	rows, err := sqlrun.Query(ctx, t.db, "read", []any{string(box), r.Minutes, r.Periods}, scanRow)
+	rows, err := sqlrun.Query(ctx, t.db, "read_counts", []any{string(box), r.Minutes, r.Periods}, scanRow)
 	if err != nil {
 		return nil, err
 	}

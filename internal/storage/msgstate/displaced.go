@@ -18,7 +18,7 @@ func (r *Reader) Displaced(ctx context.Context, seqs []int64) (map[int64]bool, e
 		return displaced, nil
 	}
 
-	found, err := sqlrun.Query(ctx, r.statements, "inbox_displaced", []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
+	found, err := sqlrun.Query(ctx, r.statements, "list_inbox_displaced", []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
 	if err != nil {
 		return nil, fmt.Errorf("read reused IDs: %w", err)
 	}

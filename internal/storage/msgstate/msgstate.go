@@ -67,8 +67,8 @@ func (r *Reader) SetPausedAndBlocked(ctx context.Context, found []inbox.Finding)
 		return nil
 	}
 
-	// inbox_blocked and outbox_blocked return those of seqs that wait for another row with their ordering key.
-	statement := string(r.box) + "_blocked"
+	// list_inbox_blocked and list_outbox_blocked return those of seqs that wait for another row with their ordering key.
+	statement := "list_" + string(r.box) + "_blocked"
 	blocked, err := sqlrun.Query(ctx, r.statements, statement, []any{sqlrun.JSON(seqs)}, sqlrun.Column[int64])
 	if err != nil {
 		return fmt.Errorf("read ordering keys: %w", err)

@@ -105,7 +105,7 @@ func (t *Table) Pauses(ctx context.Context) ([]inbox.Pause, error) {
 // read returns the stored pauses, including those that have ended, and the database's time.
 func (t *Table) read(ctx context.Context) (list []inbox.Pause, now time.Time, err error) {
 	var version *int
-	list, err = sqlrun.QuerySmallTable(ctx, t.db, "pauses", []any{t.box}, func(scan sqlrun.Scan) (inbox.Pause, error) {
+	list, err = sqlrun.QuerySmallTable(ctx, t.db, "list_pauses", []any{t.box}, func(scan sqlrun.Scan) (inbox.Pause, error) {
 		var name, by, reason sql.NullString
 		var clock, since, until storage.Time
 		err := scan(&version, &clock, &name, &by, &reason, &since, &until)

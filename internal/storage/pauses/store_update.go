@@ -43,7 +43,7 @@ func (t *Table) update(ctx context.Context, name string, decide decision) error 
 func (t *Table) lock(ctx context.Context, name string) (stored *inbox.Pause, now time.Time, err error) {
 	p := inbox.Pause{Name: name}
 	var since, until, clock storage.Time
-	if _, err := t.db.Row(ctx, "lock", []any{t.box, name}, &p.By, &p.Reason, &since, &until, &clock); err != nil {
+	if _, err := t.db.Row(ctx, "lock_pause", []any{t.box, name}, &p.By, &p.Reason, &since, &until, &clock); err != nil {
 		return nil, now, err
 	}
 	p.Since = since.UTC()
@@ -58,7 +58,7 @@ func (t *Table) lock(ctx context.Context, name string) (stored *inbox.Pause, now
 // save writes p to the locked row of name. It deletes the row if p is nil.
 func (t *Table) save(ctx context.Context, name string, p *inbox.Pause) error {
 	if p == nil {
-		_, err := t.db.Exec(ctx, "delete", t.box, name)
+		_, err := t.db.Exec(ctx, "delete_pause", t.box, name)
 		return err
 	}
 
@@ -67,6 +67,6 @@ func (t *Table) save(ctx context.Context, name string, p *inbox.Pause) error {
 		endMicros = p.Until.UnixMicro()
 	}
 
-	_, err := t.db.Exec(ctx, "write", t.box, name, p.Since.UnixMicro(), p.By, p.Reason, endMicros)
+	_, err := t.db.Exec(ctx, "write_pause", t.box, name, p.Since.UnixMicro(), p.By, p.Reason, endMicros)
 	return err
 }

@@ -49,7 +49,7 @@ func (c *Chunk) DeleteAndScan(
 ) (n int64, err error) {
 	if c.cutoff == 0 {
 		var now int64
-		if _, err := db.Row(ctx, "clock", nil, &now); err != nil {
+		if _, err := db.Row(ctx, "read_clock", nil, &now); err != nil {
 			return 0, err
 		}
 		c.cutoff = now - c.Retention.Microseconds()

@@ -188,7 +188,7 @@ func (s *Series) Lag(ctx context.Context, db *sqlrun.Runner, kinds []Kind) (lag 
 		lag = 0 // the transaction may be retried
 
 		var now int64
-		if _, err := db.Row(ctx, "clock", nil, &now); err != nil {
+		if _, err := db.Row(ctx, "read_clock", nil, &now); err != nil {
 			return err
 		}
 

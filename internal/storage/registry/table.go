@@ -25,7 +25,7 @@ func NewTable(work *uow.UnitOfWork) *Table {
 func (t *Table) Snapshot(ctx context.Context) (Snapshot, error) {
 	ctx = uow.Detach(ctx)
 
-	registrations, err := sqlrun.QuerySmallTable(ctx, t.db, "read", nil, scanRegistration)
+	registrations, err := sqlrun.QuerySmallTable(ctx, t.db, "list_registrations", nil, scanRegistration)
 	if err != nil {
 		return Snapshot{}, err
 	}
@@ -37,7 +37,7 @@ func (t *Table) Snapshot(ctx context.Context) (Snapshot, error) {
 		HasSwitched:   map[string]bool{},
 	}
 
-	known, err := sqlrun.Query(ctx, t.db, "known_consumers", []any{rowformat.RenameMarker}, scanKnownConsumer)
+	known, err := sqlrun.Query(ctx, t.db, "list_known_consumers", []any{rowformat.RenameMarker}, scanKnownConsumer)
 	if err != nil {
 		return Snapshot{}, err
 	}
@@ -85,7 +85,7 @@ type Startup struct {
 // at the same moment, the second sees the registrations of the first.
 func (t *Table) Start(ctx context.Context, startup Startup, allow func([]Registration) bool) error {
 	return t.whileLocked(ctx, func(ctx context.Context) error {
-		stored, err := sqlrun.All(ctx, t.db, "read", nil, scanRegistration)
+		stored, err := sqlrun.All(ctx, t.db, "list_registrations", nil, scanRegistration)
 		if err != nil {
 			return err
 		}
@@ -96,7 +96,7 @@ func (t *Table) Start(ctx context.Context, startup Startup, allow func([]Registr
 		if _, err := t.db.Exec(ctx, "clear_at_start", startup.Router.Program, startup.Router.Name); err != nil {
 			return err
 		}
-		if _, err := t.db.Exec(ctx, "write", registrationList(startup.toWrite(stored, time.Now()))); err != nil {
+		if _, err := t.db.Exec(ctx, "write_registrations", registrationList(startup.toWrite(stored, time.Now()))); err != nil {
 			return err
 		}
 
@@ -145,7 +145,7 @@ func withRecentQueues(own, stored []Registration, now time.Time) (merged []Regis
 // startup may have set them.
 func (t *Table) Renew(ctx context.Context, own []Registration) error {
 	return t.whileLocked(ctx, func(ctx context.Context) error {
-		stored, err := sqlrun.All(ctx, t.db, "read", nil, scanRegistration)
+		stored, err := sqlrun.All(ctx, t.db, "list_registrations", nil, scanRegistration)
 		if err != nil {
 			return err
 		}
@@ -159,10 +159,10 @@ func (t *Table) Renew(ctx context.Context, own []Registration) error {
 			}
 		}
 
-		if _, err := t.db.Exec(ctx, "renew", registrationList(renewed)); err != nil {
+		if _, err := t.db.Exec(ctx, "renew_registrations", registrationList(renewed)); err != nil {
 			return err
 		}
-		if _, err := t.db.Exec(ctx, "delete_expired"); err != nil {
+		if _, err := t.db.Exec(ctx, "delete_expired_registrations"); err != nil {
 			return err
 		}
 
@@ -198,14 +198,14 @@ func (t *Table) deleteSuperseded(ctx context.Context, own, stored []Registration
 // Forget deletes the registrations of a consumer.
 func (t *Table) Forget(ctx context.Context, consumer string) error {
 	return t.whileLocked(ctx, func(ctx context.Context) error {
-		_, err := t.db.Exec(ctx, "forget", consumer)
+		_, err := t.db.Exec(ctx, "delete_registrations", consumer)
 		return err
 	})
 }
 
 // Longest returns the unexpired registration with the longest retention, or the zero value if there is none.
 func (t *Table) Longest(ctx context.Context) (Registration, error) {
-	found, err := sqlrun.QuerySmallTable(uow.Detach(ctx), t.db, "longest", nil, scanRegistration)
+	found, err := sqlrun.QuerySmallTable(uow.Detach(ctx), t.db, "find_longest_retention", nil, scanRegistration)
 	if err != nil {
 		return Registration{}, err
 	}
@@ -228,7 +228,7 @@ func (r Registration) Outlasts(retention time.Duration) bool {
 // the same rows in different orders. At Read Committed, fn sees what the previous holder of the lock has written.
 func (t *Table) whileLocked(ctx context.Context, fn func(context.Context) error) error {
 	return t.db.InNewTx(uow.Detach(ctx), func(ctx context.Context) error {
-		if _, err := t.db.Exec(ctx, "lock"); err != nil {
+		if _, err := t.db.Exec(ctx, "lock_registry"); err != nil {
 			return err
 		}
 
@@ -238,7 +238,7 @@ func (t *Table) whileLocked(ctx context.Context, fn func(context.Context) error)
 
 		// The lock is a row without a consumer. Its key stays locked until the commit.
 		const noConsumer = ""
-		_, err := t.db.Exec(ctx, "forget", noConsumer)
+		_, err := t.db.Exec(ctx, "delete_registrations", noConsumer)
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 }
@@ -257,7 +257,7 @@ func scanRegistration(scan sqlrun.Scan) (r Registration, err error) {
 	return r, err
 }
 
-// registrationList returns the argument of the statements write and renew.
+// registrationList returns the argument of the statements write_registrations and renew_registrations.
 func registrationList(registrations []Registration) string {
 	type entry struct {
 		Consumer   string `json:"consumer"`

@@ -9,7 +9,7 @@ import (
 // "paused backlog". They share a generated ordering key, so that they are delivered in their original order after
 // the resume.
 
-// BacklogKeyPrefix starts every result of [BacklogKey]. The statement inbox_blocked repeats it.
+// BacklogKeyPrefix starts every result of [BacklogKey]. The statement list_inbox_blocked repeats it.
 const BacklogKeyPrefix = "(paused backlog of "
 
 // BacklogKey returns the ordering key of a topic's paused backlog. The key is used for a subscriber that delivers one

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A catalog holds the rows of the statement inspect. dialect/postgres/schema.sql lists the kinds of facts.
+// A catalog holds the rows of the statement inspect_tables. dialect/postgres/schema.sql lists the kinds of facts.
 type catalog map[factKey][]string
 
 type factKey struct{ table, kind string }
@@ -56,7 +56,7 @@ func readCatalog(ctx context.Context, db *sqlrun.Runner, tables []table) (c cata
 // inspect reads the facts about tables, in the transaction of ctx.
 func inspect(ctx context.Context, db *sqlrun.Runner, tables []table) (catalog, error) {
 	c := catalog{}
-	err := db.Each(ctx, "inspect", nil, func(scan sqlrun.Scan) error {
+	err := db.Each(ctx, "inspect_tables", nil, func(scan sqlrun.Scan) error {
 		var table, kind, value string
 		err := scan(&table, &kind, &value)
 		c.add(table, kind, value)

@@ -40,12 +40,12 @@ func RequireVersion(version int) error {
 
 // ReadVersion returns the version of the tables, or nil if the version table shows no row.
 func ReadVersion(ctx context.Context, work *uow.UnitOfWork) (*int, error) {
-	rows, err := sqlrun.QuerySmallTable(ctx, sqlrun.New(work, "schema.sql"), "version", nil, sqlrun.Column[*int])
+	rows, err := sqlrun.QuerySmallTable(ctx, sqlrun.New(work, "schema.sql"), "read_schema_version", nil, sqlrun.Column[*int])
 	if err != nil {
 		return nil, err
 	}
 	if len(rows) == 0 {
-		return nil, errors.New("the statement version has returned no row")
+		return nil, errors.New("the statement read_schema_version has returned no row")
 	}
 	return rows[0], nil
 }

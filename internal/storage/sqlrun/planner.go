@@ -109,8 +109,8 @@ func (r *Runner) RestoreSettings(ctx context.Context, previous string) error {
 // tables the planner chooses the index anyway, so the round trip is saved. It returns the previous settings for
 // [Runner.RestoreSettings], or "" if it has changed none.
 //
-// name is the statement that measures the tables, such as before_fence. Its finding is cached in the runner. If the
-// database needs no such statement, nothing is changed.
+// name is the statement that measures the tables, such as use_indexes_to_mark_processed. Its finding is cached in the
+// runner. If the database needs no such statement, nothing is changed.
 func (r *Runner) UseIndexesIfSmall(ctx context.Context, name string) (previous string, err error) {
 	if !r.HasPlannerSettings() || !r.Has(name) {
 		return "", nil

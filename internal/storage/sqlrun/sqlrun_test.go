@@ -39,7 +39,7 @@ func newWork(t *testing.T) *uow.UnitOfWork {
 
 func TestMissingStatementIsSkipped(t *testing.T) {
 	db := sqlrun.New(newWork(t), file)
-	require.Equal(t, "version", db.FirstAvailable("missing", "version", "inspect"))
+	require.Equal(t, "read_schema_version", db.FirstAvailable("missing", "read_schema_version", "inspect_tables"))
 
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel() // any call of the database would fail

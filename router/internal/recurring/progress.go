@@ -41,7 +41,7 @@ type tableStore struct{ db *sqlrun.Runner }
 // progress reads one row with the database's time and done_until. The latter is NULL, which becomes the zero time,
 // if the schedule has no row.
 func (t tableStore) progress(ctx context.Context, name string) (now, done time.Time, err error) {
-	_, err = sqlrun.QuerySmallTable(ctx, t.db, "progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
+	_, err = sqlrun.QuerySmallTable(ctx, t.db, "read_progress", []any{name}, func(scan sqlrun.Scan) (struct{}, error) {
 		var clock, until storage.Time
 		err := scan(&clock, &until)
 		now = clock.UTC()
@@ -55,7 +55,7 @@ func (t tableStore) progress(ctx context.Context, name string) (now, done time.T
 // runs as a query.
 func (t tableStore) initProgress(ctx context.Context, name string, done time.Time) error {
 	return t.db.Do(ctx, func(ctx context.Context) error {
-		_, err := t.db.Row(ctx, "start", []any{name, done.UnixMicro()}, new(string)) // the result is unused
+		_, err := t.db.Row(ctx, "insert_progress", []any{name, done.UnixMicro()}, new(string)) // the result is unused
 		return err
 	}, uow.At(sql.LevelReadCommitted))
 }
@@ -71,7 +71,7 @@ func (t tableStore) advance(
 	err := t.db.Do(ctx, func(ctx context.Context) error {
 		// All replicas lock the rows in the same order, which prevents deadlocks.
 		for _, name := range slices.Sorted(slices.Values(names)) {
-			changed, err := t.db.Exec(ctx, "advance", name, first.UnixMicro(), last.UnixMicro())
+			changed, err := t.db.Exec(ctx, "advance_progress", name, first.UnixMicro(), last.UnixMicro())
 			if err != nil {
 				return err
 			}
@@ -94,7 +94,7 @@ func (t tableStore) advance(
 
 // definitions returns one row for each service that has run the schedule.
 func (t tableStore) definitions(ctx context.Context, schedule string) ([]definition, error) {
-	return sqlrun.QuerySmallTable(ctx, t.db, "definitions", []any{schedule}, scanDefinition)
+	return sqlrun.QuerySmallTable(ctx, t.db, "list_definitions", []any{schedule}, scanDefinition)
 }
 
 // scanDefinition reads a row of the statement definitions, in dialect/*/recurring_definitions.sql.
@@ -113,7 +113,7 @@ func (t tableStore) saveDefinition(ctx context.Context, schedule string, d defin
 	}
 
 	return t.db.Do(ctx, func(ctx context.Context) error {
-		_, err := t.db.Exec(ctx, "define", schedule, d.progressName, d.cron, d.zoneDigest, d.topicDigest, d.payloadDigest, since,
+		_, err := t.db.Exec(ctx, "write_definition", schedule, d.progressName, d.cron, d.zoneDigest, d.topicDigest, d.payloadDigest, since,
 			d.metadataDigest, d.newService, d.program)
 		return err
 	}, uow.At(sql.LevelReadCommitted))

@@ -158,7 +158,7 @@ func TestF3_CancelDoesNotWaitForAFencedMessage(t *testing.T) {
 		queries, err := s.work.Dialect().Queries("fence.sql")
 		require.NoError(t, err)
 
-		for _, fence := range []string{"fence", "fence_one"} {
+		for _, fence := range []string{"mark_processed", "mark_processed_one"} {
 			if queries[fence] == "" {
 				continue
 			}

@@ -18,11 +18,11 @@ var withdrawalStatements = []struct {
 	file, name string
 	args       []any
 }{
-	{"fence.sql", "start", []any{1, "r", " (claimed)"}},
-	{"inbox_cancel.sql", "unclaim", []any{1, " (claimed)"}},
-	{"inbox_cancel.sql", "cancel", []any{1, "billing", 1}},
-	{"inbox_erase.sql", "erase", []any{1, nil}},
-	{"inbox_forget.sql", "lock_stored", []any{"[1, 3]"}},
+	{"fence.sql", "mark_started", []any{1, "r", " (claimed)"}},
+	{"inbox_cancel.sql", "release_unstarted_claim", []any{1, " (claimed)"}},
+	{"inbox_cancel.sql", "cancel_stored_row", []any{1, "billing", 1}},
+	{"inbox_erase.sql", "erase_stored_row", []any{1, nil}},
+	{"inbox_forget.sql", "lock_rows_to_forget", []any{"[1, 3]"}},
 }
 
 func TestF3_StartAndCancelUseIndexesOnSQLite(t *testing.T) {

@@ -291,7 +291,7 @@ func TestF4_DefinitionsAreFoundByIndex(t *testing.T) {
 
 		if d.Engine == "sqlite" {
 			fill()
-			renameCostRequireSearch(t, d, "recurring_definitions.sql", "definitions", "job")
+			renameCostRequireSearch(t, d, "recurring_definitions.sql", "list_definitions", "job")
 			return
 		}
 

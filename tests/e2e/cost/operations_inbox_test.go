@@ -253,7 +253,7 @@ var inboxOperations = []operation{
 			ids = append(ids, f.id())
 		}
 
-		query := must(f.work.Dialect().Load("retry.sql"))["find_stored"]
+		query := must(f.work.Dialect().Load("retry.sql"))["find_stored_keys_and_ids"]
 		rows := must(backend.Of(f.work).Look(ctx, query, retryQueue(subject.consumer), subject.consumer, string(must(json.Marshal(keys))), string(must(json.Marshal(ids)))))
 		check(sqlrows.Each(rows, func(scan sqlrows.Scan) error {
 			var key, id int
@@ -329,7 +329,7 @@ var inboxOperations = []operation{
 	}},
 	{"inbox: read a chunk to forget", func(ctx context.Context, f *fixture) {
 		for _, after := range []string{"", subject.topic + "-processed-"} {
-			f.statement(ctx, "inbox_forget.sql page", subject.consumer, after, page, subject.consumer+rowformat.OriginalSuffix(1))
+			f.statement(ctx, "inbox_forget.sql list_rows_to_forget", subject.consumer, after, page, subject.consumer+rowformat.OriginalSuffix(1))
 		}
 	}},
 	{"inbox: pause", func(ctx context.Context, f *fixture) {

@@ -36,15 +36,15 @@ var otherOperations = []operation{
 		for box, table := range map[string]string{"inbox": "inbox_stored", "outbox": "outbox_messages"} {
 			seq := f.lastSeq(table)
 			list := fmt.Sprintf("[%d, %d]", seq-1, seq)
-			f.statement(ctx, "console.sql "+box+"_last")
-			f.statement(ctx, "console.sql "+box+"_row", seq, true)
-			f.statement(ctx, "console.sql "+box+"_previews", list, 100, 1000, true)
+			f.statement(ctx, "console.sql read_"+box+"_last_number")
+			f.statement(ctx, "console.sql read_"+box+"_message", seq, true)
+			f.statement(ctx, "console.sql read_"+box+"_previews", list, 100, 1000, true)
 		}
 
-		f.statement(ctx, "console.sql outbox_next_topic", idle.topic)
+		f.statement(ctx, "console.sql find_next_outbox_topic", idle.topic)
 	}},
 	{"activity", func(ctx context.Context, f *fixture) {
-		f.statement(ctx, "activity.sql add", fmt.Sprintf(`[{"box": "inbox", "name": %q, "processed": 1, "failed": 0, "dead": 0, "age": 0}]`, subject.consumer))
+		f.statement(ctx, "activity.sql add_counts", fmt.Sprintf(`[{"box": "inbox", "name": %q, "processed": 1, "failed": 0, "dead": 0, "age": 0}]`, subject.consumer))
 		must(activity.NewCountsTable(f.work).Read(ctx, storage.Inbox, activity.Hour))
 		must(activity.NewCountsTable(f.work).Read(ctx, storage.Inbox, activity.Day))
 	}},
@@ -52,21 +52,21 @@ var otherOperations = []operation{
 		id := f.id()
 		check(activity.NewHeartbeatTable(f.work).Write(ctx, activity.Heartbeat{ID: id, Consumers: []string{subject.consumer}}, true))
 		must(activity.NewHeartbeatTable(f.work).Read(ctx))
-		f.statement(ctx, "heartbeat.sql lock_expired", id, 0)
-		f.statement(ctx, "heartbeat.sql delete", id)
+		f.statement(ctx, "heartbeat.sql lock_expired_heartbeat", id, 0)
+		f.statement(ctx, "heartbeat.sql delete_heartbeat", id)
 	}},
 	{"expired leases", func(ctx context.Context, f *fixture) {
-		f.statement(ctx, "failures.sql expired_leases", "[-1, -2]")
-		f.statement(ctx, "failures.sql back_off", fmt.Sprintf(`[{"seq": %d, "lease_token": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
+		f.statement(ctx, "failures.sql count_expired_leases", "[-1, -2]")
+		f.statement(ctx, "failures.sql back_off_expired_leases", fmt.Sprintf(`[{"seq": %d, "lease_token": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
 	}},
 	{"recurring message", func(ctx context.Context, f *fixture) {
 		name := f.id()
 		now := time.Now().UnixMicro()
-		f.statement(ctx, "recurring.sql start", name, now)
-		f.statement(ctx, "recurring.sql progress", name)
-		f.statement(ctx, "recurring.sql advance", name, now+1, now+1)
-		f.statement(ctx, "recurring_definitions.sql define", name, name, "@daily", "", "", "", nil, "", false, "")
-		f.statement(ctx, "recurring_definitions.sql definitions", name)
+		f.statement(ctx, "recurring.sql insert_progress", name, now)
+		f.statement(ctx, "recurring.sql read_progress", name)
+		f.statement(ctx, "recurring.sql advance_progress", name, now+1, now+1)
+		f.statement(ctx, "recurring_definitions.sql write_definition", name, name, "@daily", "", "", "", nil, "", false, "")
+		f.statement(ctx, "recurring_definitions.sql list_definitions", name)
 	}},
 	{"rare statements", func(ctx context.Context, f *fixture) {
 		id := f.id()
@@ -74,20 +74,20 @@ var otherOperations = []operation{
 		f.statement(ctx, "retry.sql merge_keys", queue, "topic", idle.topic)
 		f.statement(ctx, "retry.sql leave_backlog", queue, id, rowformat.BacklogKeyPrefix)
 		f.statement(ctx, "attempts.sql lock_leased", 1, "none")
-		f.statement(ctx, "attempts.sql trim", "inbox", fmt.Sprintf(`[{"name": %q, "id": %q}]`, subject.consumer, id), page)
+		f.statement(ctx, "attempts.sql trim_attempts", "inbox", fmt.Sprintf(`[{"name": %q, "id": %q}]`, subject.consumer, id), page)
 		f.statement(ctx, "inbox_erase.sql delete_tenant_attempts", subject.consumer, id, "")
-		f.statement(ctx, "inbox_erase.sql payload", 1)
-		f.statement(ctx, "purge.sql strip", "[-1, -2]")
-		f.statement(ctx, "inbox_cancel.sql unclaim", 1, rowformat.ClaimedSuffix)
+		f.statement(ctx, "inbox_erase.sql read_payload", 1)
+		f.statement(ctx, "purge.sql strip_stored_rows", "[-1, -2]")
+		f.statement(ctx, "inbox_cancel.sql release_unstarted_claim", 1, rowformat.ClaimedSuffix)
 		for _, file := range []string{"outbox.sql", "stored.sql"} {
-			f.statement(ctx, file+" reserve", page)
-			f.statement(ctx, file+" behind")
+			f.statement(ctx, file+" reserve_numbers", page)
+			f.statement(ctx, file+" is_sequence_behind")
 		}
 
-		f.statement(ctx, "outbox_cancel.sql find_latest", subject.topic, id)
-		f.statement(ctx, "outbox.sql last_number")
-		f.statement(ctx, "outbox.sql unmodified")
-		f.statement(ctx, "poll.sql before_poll")
+		f.statement(ctx, "outbox_cancel.sql lock_outbox_state", subject.topic, id)
+		f.statement(ctx, "outbox.sql read_last_number")
+		f.statement(ctx, "outbox.sql is_table_unmodified")
+		f.statement(ctx, "poll.sql use_indexes_to_poll")
 		f.statement(ctx, "inbox.sql has_own_rows")
 	}},
 	{"read the catalog", func(ctx context.Context, f *fixture) {

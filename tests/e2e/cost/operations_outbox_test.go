@@ -83,7 +83,7 @@ var outboxOperations = []operation{
 		equal(1, must(f.out.Erase(ctx, inbox.Erasure{MessageID: e.Message.UUID, DryRun: true})).Messages)
 		equal(1, must(f.out.Erase(ctx, inbox.Erasure{MessageID: e.Message.UUID})).Canceled)
 	}},
-	{"outbox: read payloads", func(ctx context.Context, f *fixture) { f.statement(ctx, "outbox_erase.sql payloads", "[1, 2]") }},
+	{"outbox: read payloads", func(ctx context.Context, f *fixture) { f.statement(ctx, "outbox_erase.sql read_payloads", "[1, 2]") }},
 	{"outbox: erase a tenant", func(ctx context.Context, f *fixture) {
 		e := f.envelope()
 		e.Tenant = f.id()

@@ -22,7 +22,7 @@ var readOperations = []operation{
 		equal(inboxstore.Stored{}, must(f.in.Stored(ctx, idle.consumer)))
 	}},
 	{"inbox: poll", func(ctx context.Context, f *fixture) {
-		f.statement(ctx, "poll.sql poll", fmt.Sprintf("[%q, %q, %q]", subject.consumer, retryQueue(subject.consumer), idle.consumer))
+		f.statement(ctx, "poll.sql list_due_queues", fmt.Sprintf("[%q, %q, %q]", subject.consumer, retryQueue(subject.consumer), idle.consumer))
 	}},
 	{"inbox: list", func(ctx context.Context, f *fixture) { listInbox(ctx, f, "") }},
 	{"inbox: list a consumer", func(ctx context.Context, f *fixture) { listInbox(ctx, f, subject.consumer) }},
@@ -40,12 +40,12 @@ var readOperations = []operation{
 		must(f.in.ListWaiting(ctx, filter))
 	}},
 	{"inbox: list any state", func(ctx context.Context, f *fixture) {
-		f.statement(ctx, "state.sql inbox_page", 0, page)
-		f.statement(ctx, "state.sql inbox_rows", "[1, 2]")
-		f.statement(ctx, "state.sql inbox_unfinished", "accepted")
-		f.statement(ctx, "state.sql inbox_unfinished", "leased")
-		f.statement(ctx, "state.sql inbox_originals")
-		f.statement(ctx, "state.sql inbox_canceled")
+		f.statement(ctx, "state.sql list_inbox_page", 0, page)
+		f.statement(ctx, "state.sql list_inbox_by_number", "[1, 2]")
+		f.statement(ctx, "state.sql list_inbox_in_state", "accepted")
+		f.statement(ctx, "state.sql list_inbox_in_state", "leased")
+		f.statement(ctx, "state.sql list_inbox_originals")
+		f.statement(ctx, "state.sql list_inbox_canceled")
 	}},
 	{"find blocked messages", func(ctx context.Context, f *fixture) {
 		prefix := idPrefix(kind{name: "blocked"}, subject)
@@ -62,7 +62,7 @@ var readOperations = []operation{
 	{"outbox: list published", listOutbox(outboxstore.Forwarded)},
 	{"outbox: list dead", listOutbox(outboxstore.Dead)},
 	{"console: overview", func(ctx context.Context, f *fixture) {
-		for _, name := range []string{"inbox_overview", "inbox_delayed", "outbox_overview", "outbox_delayed"} {
+		for _, name := range []string{"count_inbox_unfinished", "count_inbox_delayed", "count_outbox_unfinished", "count_outbox_delayed"} {
 			f.statement(ctx, "console.sql "+name, loweredLimit)
 		}
 	}},
@@ -91,8 +91,8 @@ func listInConsole(ctx context.Context, f *fixture, o owner) {
 	first := time.Time{}.UnixMicro()
 	last := time.Now().AddDate(1, 0, 0).UnixMicro()
 	for _, box := range []struct{ name, consumer, open, done string }{{"inbox", o.consumer, "accepted", "processed"}, {"outbox", "", "pending", "forwarded"}} {
-		open := "console.sql " + box.name + "_open"
-		finished := "console.sql " + box.name + "_finished"
+		open := "console.sql list_" + box.name + "_unfinished"
+		finished := "console.sql list_" + box.name + "_finished"
 		f.statement(ctx, open, box.open, box.consumer, o.topic, "", false, first, 0, page, rowformat.RetrySuffix)
 		f.statement(ctx, open, box.open, box.consumer, o.topic, "", true, first, 0, page, rowformat.RetrySuffix)
 		f.statement(ctx, open, "leased", box.consumer, o.topic, "", false, first, 0, page, rowformat.RetrySuffix)
@@ -100,6 +100,6 @@ func listInConsole(ctx context.Context, f *fixture, o owner) {
 		f.statement(ctx, finished, "dead", box.consumer, o.topic, "", 0, last, 0, page)
 	}
 
-	f.statement(ctx, "console.sql inbox_failed", o.consumer, o.topic, "", 0, last, "", "", page)
-	f.statement(ctx, "console.sql inbox_handled", o.consumer, last, "", "", page)
+	f.statement(ctx, "console.sql list_inbox_failing", o.consumer, o.topic, "", 0, last, "", "", page)
+	f.statement(ctx, "console.sql list_inbox_processed", o.consumer, last, "", "", page)
 }

@@ -25,10 +25,10 @@ func searchPages(box storage.Box, table string) func(context.Context, *fixture) 
 		check(f.db.QueryRow("SELECT coalesce(min(seq), 0) FROM " + table).Scan(&first))
 
 		for _, before := range []int64{math.MaxInt64, first + page} {
-			f.statement(ctx, "search.sql "+string(box)+"_newest", before, page)
+			f.statement(ctx, "search.sql list_"+string(box)+"_newest", before, page)
 		}
 
-		f.statement(ctx, "search.sql clock")
+		f.statement(ctx, "search.sql read_clock")
 		last := f.lastSeq(table)
 		for m, err := range search.NewReader(f.work, box).Messages(ctx, []int64{last, last + 1, first}) {
 			check(err)
@@ -48,7 +48,7 @@ func TestC3_ListSeeksAmongEqualFinishTimes(t *testing.T) {
 				f.insertShape(queueShape{tenant: "''", orderingKey: "NULL", due: past, processed: true}, consumer, rows)
 				f.exec("UPDATE inbox_stored SET finished_at = " + cmp.Or(map[string]string{postgres.name: "'epoch'"}[d.name], "0"))
 				return f.run([]operation{{"inbox: continue a list", func(ctx context.Context, f *fixture) {
-					f.statement(ctx, "console.sql inbox_finished", "processed", "", "", "", 0, 0, page+1, page)
+					f.statement(ctx, "console.sql list_inbox_finished", "processed", "", "", "", 0, 0, page+1, page)
 				}}})
 			}
 

@@ -20,9 +20,9 @@ var shortcutOperations = []operation{
 		stored := sqlrun.New(f.work, "stored.sql")
 		const anyTime, noMark = -1 << 56, math.MinInt64
 		rolledBack(ctx, f, func(ctx context.Context) {
-			check(out.Run(ctx, "claimable", anyTime, noMark))
-			check(stored.Run(ctx, "claimable", anyTime, noMark, subject.consumer))
-			check(stored.Run(ctx, "claimable", anyTime, noMark, idle.consumer))
+			check(out.Run(ctx, "has_claimable_rows", anyTime, noMark))
+			check(stored.Run(ctx, "has_claimable_rows", anyTime, noMark, subject.consumer))
+			check(stored.Run(ctx, "has_claimable_rows", anyTime, noMark, idle.consumer))
 
 			if f.name != postgres.name {
 				return
@@ -34,10 +34,10 @@ var shortcutOperations = []operation{
 			e.OrderingKey = f.id()
 			must(f.in.Accept(ctx, a))
 			mark := must(f.out.Append(ctx, e))[0].Seq
-			must(stored.UseIndexesIfSmall(ctx, "before_claim_one"))
+			must(stored.UseIndexesIfSmall(ctx, "use_indexes_to_claim_one"))
 			check(stored.Run(ctx, "claim_keyless_one", "test", "token", 1, anyTime, noMark, subject.consumer))
 			check(stored.Run(ctx, "claim_keyless_one", "test", "token", 1, anyTime, noMark, idle.consumer))
-			check(out.Run(ctx, "before_claim"))
+			check(out.Run(ctx, "use_indexes_to_claim"))
 			check(out.Run(ctx, "claim_marked_one", "test", "token", 1, anyTime, noMark))
 			check(out.Run(ctx, "claim_marked_one", "test", "token", 1, anyTime, mark))
 		})

@@ -15,8 +15,8 @@ import (
 var summaryChecks = []operation{
 	{"summary: check the outbox", func(ctx context.Context, f *fixture) {
 		const limit = 20
-		f.statement(ctx, "summary.sql backlog", limit)
-		f.statement(ctx, "summary.sql last_published", limit)
+		f.statement(ctx, "summary.sql list_overdue_topics", limit)
+		f.statement(ctx, "summary.sql read_last_published", limit)
 	}},
 }
 
@@ -29,7 +29,7 @@ var summaryOperations = []operation{
 		check(err)
 
 		must(table.MessageID(ctx, overruns[0].Seq))
-		f.statement(ctx, "overruns.sql delete", id)
+		f.statement(ctx, "overruns.sql delete_overrun", id)
 	}},
 	{"summary: publish errors", func(ctx context.Context, f *fixture) {
 		table := activity.NewPublishErrors(f.work)

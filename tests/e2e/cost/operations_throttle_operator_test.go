@@ -28,15 +28,15 @@ func (f *fixture) growRates(n int) {
 // throttleOperatorOperations run their statements directly, because a reason exempts a tenant's erasure.
 var throttleOperatorOperations = []operation{
 	{"throttle: show and erase", func(ctx context.Context, f *fixture) {
-		f.statement(ctx, "throttle_operator.sql available")
+		f.statement(ctx, "throttle_operator.sql is_readable")
 		if !f.throttled {
 			return
 		}
 
 		tenant := f.id()
 		f.exec("INSERT INTO inbox_stored_rates VALUES (" + quote(subject.consumer) + ", " + quote(tenant) + ", 1, 1, 1)")
-		f.statement(ctx, "throttle_operator.sql limited", 30_000_000)
-		f.statement(ctx, "throttle_operator.sql consumers_of_tenant", tenant)
+		f.statement(ctx, "throttle_operator.sql list_limited_consumers", 30_000_000)
+		f.statement(ctx, "throttle_operator.sql list_consumers_of_tenant", tenant)
 		f.statement(ctx, "throttle_operator.sql clear_last_tenant", subject.consumer, tenant)
 		f.statement(ctx, "throttle_operator.sql delete_rate", subject.consumer, tenant)
 	}},

@@ -5,18 +5,18 @@ package cost_test
 // mysqlReasons adds to commonReasons for MySQL and MariaDB.
 var mysqlReasons = map[string]string{
 	// TestC3_C7_ClaimsReadFewRowsBesideBacklogs in ../mysql measures these statements without running rows.
-	"outbox.sql claim_bounded":                            mysqlReadsLeases,
-	"outbox.sql claim_due_keys":                           mysqlReadsLeases,
-	"stored.sql claim_bounded":                            mysqlReadsLeases,
-	"stored.sql claim_due_keys":                           mysqlReadsLeases,
-	"outbox.sql claim_topics [outbox: claim one topic]":   mysqlReadsLeases,
-	"outbox.sql claimable_keys [outbox: claim one topic]": mysqlReadsLeases,
+	"outbox.sql claim_bounded":                                 mysqlReadsLeases,
+	"outbox.sql claim_due_keys":                                mysqlReadsLeases,
+	"stored.sql claim_bounded":                                 mysqlReadsLeases,
+	"stored.sql claim_due_keys":                                mysqlReadsLeases,
+	"outbox.sql claim_topics [outbox: claim one topic]":        mysqlReadsLeases,
+	"outbox.sql list_claimable_keys [outbox: claim one topic]": mysqlReadsLeases,
 
-	"lifecycle.sql count_by_topic": "only the metadata shows whether a message came from a broker, so it passes the consumer's other dead messages",
-	"purge.sql copies":             "only the metadata marks a copy, so it reads the dead rows and the retry queues, once per series of purges",
+	"lifecycle.sql count_by_topic":      "only the metadata shows whether a message came from a broker, so it passes the consumer's other dead messages",
+	"purge.sql list_rows_with_other_id": "only the metadata marks a copy, so it reads the dead rows and the retry queues, once per series of purges",
 
-	"retry.sql topic_head [inbox: check an ordered topic]": mysqlPassesTopics,
-	"retry.sql merge_keys":                                 mysqlPassesTopics,
+	"retry.sql find_topic_head [inbox: check an ordered topic]": mysqlPassesTopics,
+	"retry.sql merge_keys": mysqlPassesTopics,
 }
 
 const (
@@ -35,6 +35,6 @@ func init() {
 		limits[statement] = append(limits[statement], spareRows)
 	}
 
-	limits["retry.sql list_postponed"] = append(limits["retry.sql list_postponed"], fewFailed)
-	limits["console.sql inbox_overview"] = append(limits["console.sql inbox_overview"], 1000) // the offset of row 1,001
+	limits["retry.sql list_retrying"] = append(limits["retry.sql list_retrying"], fewFailed)
+	limits["console.sql count_inbox_unfinished"] = append(limits["console.sql count_inbox_unfinished"], 1000) // the offset of row 1,001
 }

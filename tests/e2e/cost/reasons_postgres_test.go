@@ -4,15 +4,15 @@ package cost_test
 
 // postgresReasons adds to commonReasons for Postgres.
 var postgresReasons = map[string]string{
-	"outbox.sql claim_topics [backlog, outbox: claim one topic]":                     passesExpired,
-	"outbox.sql claim_topics [backlog, outbox: claim beside paused topics]":          passesExpired,
-	"outbox.sql claimable_keys_marked [backlog, outbox: claim one topic]":            passesExpired,
-	"outbox.sql claimable_keys_marked [backlog, outbox: claim beside paused topics]": passesExpired,
-	"outbox.sql list [outbox: list running]":                                         sortsRunning,
-	"outbox.sql list [backlog, outbox: list running]":                                sortsRunning,
+	"outbox.sql claim_topics [backlog, outbox: claim one topic]":                          passesExpired,
+	"outbox.sql claim_topics [backlog, outbox: claim beside paused topics]":               passesExpired,
+	"outbox.sql list_claimable_keys_marked [backlog, outbox: claim one topic]":            passesExpired,
+	"outbox.sql list_claimable_keys_marked [backlog, outbox: claim beside paused topics]": passesExpired,
+	"outbox.sql list_messages [outbox: list running]":                                     sortsRunning,
+	"outbox.sql list_messages [backlog, outbox: list running]":                            sortsRunning,
 
-	"retry.sql topic_head [inbox: check an ordered topic]": passesOtherTopics,
-	"retry.sql merge_keys":                                 passesOtherTopics,
+	"retry.sql find_topic_head [inbox: check an ordered topic]": passesOtherTopics,
+	"retry.sql merge_keys": passesOtherTopics,
 }
 
 const (

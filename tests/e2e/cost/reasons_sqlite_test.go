@@ -4,17 +4,17 @@ package cost_test
 
 // sqliteReasons adds to commonReasons for SQLite.
 var sqliteReasons = map[string]string{
-	"outbox.sql claim_bounded":  keysOrDueRows,
-	"outbox.sql claimable_keys": keysOrDueRows,
-	"stored.sql claim_bounded":  keysOrDueRows,
+	"outbox.sql claim_bounded":       keysOrDueRows,
+	"outbox.sql list_claimable_keys": keysOrDueRows,
+	"stored.sql claim_bounded":       keysOrDueRows,
 
 	"outbox.sql claim_topics [backlog, outbox: claim one topic]":            passesExpired,
 	"outbox.sql claim_topics [backlog, outbox: claim beside paused topics]": passesExpired,
-	"outbox.sql list [outbox: list running]":                                sortsRunning,
-	"outbox.sql list [backlog, outbox: list running]":                       sortsRunning,
+	"outbox.sql list_messages [outbox: list running]":                       sortsRunning,
+	"outbox.sql list_messages [backlog, outbox: list running]":              sortsRunning,
 
-	"retry.sql topic_head [inbox: check an ordered topic]": passesOtherTopics,
-	"retry.sql merge_keys":                                 passesOtherTopics,
+	"retry.sql find_topic_head [inbox: check an ordered topic]": passesOtherTopics,
+	"retry.sql merge_keys": passesOtherTopics,
 
 	"lifecycle.sql count_by_topic": "it passes the consumer's dead messages that did not come from a broker",
 }

@@ -60,7 +60,7 @@ func TestThrottledClaimsOmitNoTenantOrKey(t *testing.T) {
 
 func allTenants(ctx context.Context, db *sqlrun.Runner) (all []string) {
 	for from := ""; ; {
-		statement, args, markColumns := harness.ThrottleSearch(db.Work().Dialect(), "tenants", "tenants", time.Now().UnixMicro(), from, searched)
+		statement, args, markColumns := harness.ThrottleSearch(db.Work().Dialect(), "list_tenants", "tenants", time.Now().UnixMicro(), from, searched)
 		names := must(sqlrun.All(ctx, db, statement, args, func(scan sqlrun.Scan) (name string, err error) {
 			err = scan(append([]any{&name, new(bool)}, markColumns...)...)
 			return name, err
@@ -78,7 +78,7 @@ func allTenants(ctx context.Context, db *sqlrun.Runner) (all []string) {
 func allKeys(ctx context.Context, db *sqlrun.Runner) (all []string) {
 	for after, more := "", true; more; {
 		more = false
-		statement, args, _ := harness.ThrottleSearch(db.Work().Dialect(), "heads", "keys", time.Now().UnixMicro(), "a", searched, after)
+		statement, args, _ := harness.ThrottleSearch(db.Work().Dialect(), "list_heads", "keys", time.Now().UnixMicro(), "a", searched, after)
 		check(db.Each(ctx, statement, args, func(scan sqlrun.Scan) error {
 			var ready bool
 			var key string

@@ -28,7 +28,7 @@ var (
 func init() {
 	operations = append(operations, operation{"throttle: claim", func(ctx context.Context, f *fixture) {
 		var installed bool
-		must(sqlrun.New(f.work, "throttle.sql").RowInReadTx(ctx, "installed", nil, &installed))
+		must(sqlrun.New(f.work, "throttle.sql").RowInReadTx(ctx, "is_installed", nil, &installed))
 		if installed {
 			claimShortQueue(ctx, f)
 		}
@@ -49,7 +49,7 @@ type queueShape struct {
 	want                               searchResult
 }
 
-// searchResult counts the results that can start, of the statement tenants and of the first tenant.
+// searchResult counts the results that can start, of the statement list_tenants and of the first tenant.
 type searchResult struct{ tenants, oldest, heads int }
 
 const (
@@ -233,7 +233,7 @@ func claimShortQueue(ctx context.Context, f *fixture) {
 }
 
 // claimThrottled runs every statement of a claim, and rolls them back. As in package throttle, only the
-// statement lock changes the planner settings.
+// statement lock_throttle changes the planner settings.
 func claimThrottled(ctx context.Context, f *fixture, consumer string) (result searchResult) {
 	db := sqlrun.New(f.work, "throttle.sql")
 	now := time.Now().UnixMicro()
@@ -252,7 +252,7 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 				var canStart bool
 
 				columns := append([]any{&value, &canStart}, markColumns...)
-				if statement == "heads" {
+				if statement == "list_heads" {
 					columns = append(columns, new(string), new(int))
 				}
 
@@ -269,33 +269,33 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 			return all, ready
 		}
 
-		equal(1, count("lock", consumer))
+		equal(1, count("lock_throttle", consumer))
 		must(db.Exec(ctx, "purge_rates", consumer, now, searched))
 		must(db.Exec(ctx, db.FirstAvailable("convert_times"), consumer, searched))
 
-		tenants, ready := search("tenants", "", searched)
-		_, oldest := search("oldest", tenants[0], searched)
-		_, heads := search("heads", tenants[0], searched, "")
+		tenants, ready := search("list_tenants", "", searched)
+		_, oldest := search("list_oldest", tenants[0], searched)
+		_, heads := search("list_heads", tenants[0], searched, "")
 		result = searchResult{len(ready), len(oldest), len(heads)}
-		search("heads", tenants[0], searched, "n899990")
+		search("list_heads", tenants[0], searched, "n899990")
 
-		_, ready = search("tenants", "y", searched)
+		_, ready = search("list_tenants", "y", searched)
 		equal("z", strings.Join(ready, ","))
-		_, ready = search("newest", searched)
+		_, ready = search("list_newest", searched)
 		equal("z", ready[0])
-		_, oldest = search("oldest", "z", searched)
-		_, heads = search("heads", "z", searched, "")
+		_, oldest = search("list_oldest", "z", searched)
+		_, heads = search("list_heads", "z", searched, "")
 		equal(true, slices.Equal(oldest, heads))
 
 		seqs := "[" + strings.Join(oldest, ",") + "]"
-		equal(2, count("lease", consumer, now, seqs, "accepted", "test", "token", now-1))
-		equal(2, count("leases", consumer, now))
+		equal(2, count("claim_rows", consumer, now, seqs, "accepted", "test", "token", now-1))
+		equal(2, count("list_leases", consumer, now))
 
-		if db.Has("leases_marked") {
-			equal(2, count("leases_marked", consumer, now, seqs, now-2))
+		if db.Has("list_leases_marked") {
+			equal(2, count("list_leases_marked", consumer, now, seqs, now-2))
 		}
 
-		equal(2, count("lease", consumer, now, seqs, "leased", "test", "token", now+1))
+		equal(2, count("claim_rows", consumer, now, seqs, "leased", "test", "token", now+1))
 
 		var rates []map[string]any
 		for _, tenant := range tenants {
@@ -303,8 +303,8 @@ func claimThrottled(ctx context.Context, f *fixture, consumer string) (result se
 		}
 
 		must(db.Exec(ctx, "save_rates", consumer, now, sqlrun.JSON(rates)))
-		equal(len(tenants), count("rates", consumer, sqlrun.JSON(tenants)))
-		equal(1, must(db.Exec(ctx, "save", consumer, 1.5, now, 1, "z", "rate", now)))
+		equal(len(tenants), count("list_rates", consumer, sqlrun.JSON(tenants)))
+		equal(1, must(db.Exec(ctx, "save_throttle", consumer, 1.5, now, 1, "z", "rate", now)))
 		return rollback
 	})
 	if !errors.Is(err, rollback) {

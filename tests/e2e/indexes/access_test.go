@@ -28,7 +28,7 @@ func TestAccessCheckCoversEveryTable(t *testing.T) {
 		require.NoError(t, err)
 
 		remedy := func() (remedy string, err error) {
-			err = db.QueryRow(`SELECT remedy FROM (` + queries["notices"] + `) AS n(name, cause, remedy) WHERE name = 'access'`).Scan(&remedy)
+			err = db.QueryRow(`SELECT remedy FROM (` + queries["list_notices"] + `) AS n(name, cause, remedy) WHERE name = 'access'`).Scan(&remedy)
 			return remedy, err
 		}
 

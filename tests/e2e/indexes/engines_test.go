@@ -47,7 +47,7 @@ func edited(t *testing.T, tree fs.FS, file, text, replacement string) fs.FS {
 func reporting(t *testing.T, d dialect.Dialect, expression string) dialect.Dialect {
 	queries, err := d.Queries("database.sql")
 	require.NoError(t, err)
-	d.SQL = edited(t, d.SQL, "database.sql", queries["server_version"], "SELECT "+expression)
+	d.SQL = edited(t, d.SQL, "database.sql", queries["read_server_version"], "SELECT "+expression)
 	return d
 }
 
@@ -192,7 +192,7 @@ func TestA14_FailureNamesAnUnsupportedEngine(t *testing.T) {
 
 		d = base.dialect
 		require.NoError(t, migrate.Up(t.Context(), db, d))
-		d.SQL = edited(t, d.SQL, "inbox.sql", "-- name: isolation\n", "-- name: isolation\nSELECT 1 FROM no_such_table;\n-- name: unused\n")
+		d.SQL = edited(t, d.SQL, "inbox.sql", "-- name: read_isolation_level\n", "-- name: read_isolation_level\nSELECT 1 FROM no_such_table;\n-- name: unused\n")
 		requireNamed(d, "no_such_table", checkInbox)
 	})
 }

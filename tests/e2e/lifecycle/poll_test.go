@@ -134,7 +134,7 @@ func omittedByPoll(ctx context.Context, work *uow.UnitOfWork, queues []string) (
 			return err
 		}
 
-		rows, err := conn.Query(ctx, statements["poll"], string(list))
+		rows, err := conn.Query(ctx, statements["list_due_queues"], string(list))
 		if err != nil {
 			return err
 		}

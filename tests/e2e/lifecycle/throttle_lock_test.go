@@ -53,14 +53,14 @@ func TestThrottleModelFailsWithoutClaimLock(t *testing.T) {
 	}
 }
 
-// withoutClaimLock returns SQL files whose statement "lock" only reads the consumer's row.
+// withoutClaimLock returns SQL files whose statement lock_throttle only reads the consumer's row.
 func withoutClaimLock(t *testing.T, files fs.FS, now string) fs.FS {
 	text, err := fs.ReadFile(files, "throttle.sql")
 	require.NoError(t, err)
-	lock := regexp.MustCompile(`(?s)-- name: lock\n.*?;\n\n`)
+	lock := regexp.MustCompile(`(?s)-- name: lock_throttle\n.*?;\n\n`)
 	require.Regexp(t, lock, string(text))
 
-	text = lock.ReplaceAllLiteral(text, []byte("-- name: lock\nSELECT used, started_at, spare_workers, last_tenant, limit_name, limited_at, "+
+	text = lock.ReplaceAllLiteral(text, []byte("-- name: lock_throttle\nSELECT used, started_at, spare_workers, last_tenant, limit_name, limited_at, "+
 		now+", '' FROM inbox_stored_throttles WHERE consumer = $1;\n\n"))
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, files))

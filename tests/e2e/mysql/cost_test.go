@@ -143,8 +143,8 @@ func (r reader) statement(t *testing.T, rows int, statement string, column int, 
 }
 
 var resultColumns = map[string]int{
-	"claim_bounded": 17, "claim_due_keys": 17, "claim_topics": 17, "claimable_keys": 1,
-	"inbox_open": 11, "outbox_open": 11, "inbox_failed": 11, "inbox_handled": 11,
+	"claim_bounded": 17, "claim_due_keys": 17, "claim_topics": 17, "list_claimable_keys": 1,
+	"list_inbox_unfinished": 11, "list_outbox_unfinished": 11, "list_inbox_failing": 11, "list_inbox_processed": 11,
 }
 
 // backlogs returns a database whose statistics were taken on empty tables. Each queue has 3,000
@@ -192,7 +192,7 @@ func TestC3_C7_ClaimsReadFewRowsBesideBacklogs(t *testing.T) {
 
 	execute(t, r.db, `UPDATE outbox_messages SET topic = 'paused' WHERE seq <= 3000`)
 	filter := fmt.Sprintf(`{"regexp": "^%X$"}`, "orders")
-	require.Equal(t, []string{"z"}, r.statement(t, 500, "outbox.sql claimable_keys", 0, filter, "", 20))
+	require.Equal(t, []string{"z"}, r.statement(t, 500, "outbox.sql list_claimable_keys", 0, filter, "", 20))
 	require.Equal(t, []string{"6001"}, r.statement(t, 500, "outbox.sql claim_topics", 1, claim(`["7A"]`, filter)...))
 }
 
@@ -205,10 +205,10 @@ func TestE1_ListsResumeAmongEqualTimes(t *testing.T) {
 		fmt.Sprintf(`INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, last_failed_at) SELECT 'mail', i, '', 1, '', %d FROM %s`, now, numbers(3000)))
 
 	// The last row of a page is repeated as the next cursor.
-	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql inbox_open", 0, "accepted", "", "", "", false, 1, 5000, 2, ""))
-	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql outbox_open", 0, "pending", "", "", "", false, 1, 5000, 2, ""))
-	require.Equal(t, []string{"1999", "1998", "1998"}, r.statement(t, 300, "console.sql inbox_failed", 3, "", "", "", 0, now, "mail", "2", 2))
-	require.Equal(t, []string{"1999", "1998", "1998"}, r.statement(t, 300, "console.sql inbox_handled", 3, "", now, "audit", "2", 2))
+	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql list_inbox_unfinished", 0, "accepted", "", "", "", false, 1, 5000, 2, ""))
+	require.Equal(t, []string{"5001", "5002", "5002"}, r.statement(t, 300, "console.sql list_outbox_unfinished", 0, "pending", "", "", "", false, 1, 5000, 2, ""))
+	require.Equal(t, []string{"1999", "1998", "1998"}, r.statement(t, 300, "console.sql list_inbox_failing", 3, "", "", "", 0, now, "mail", "2", 2))
+	require.Equal(t, []string{"1999", "1998", "1998"}, r.statement(t, 300, "console.sql list_inbox_processed", 3, "", now, "audit", "2", 2))
 }
 
 // B8: identifying the original of each duplicate in a batch reads no extra rows. A batch of 500

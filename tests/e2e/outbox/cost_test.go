@@ -45,9 +45,9 @@ func TestC5_B7_ManyDeadRowsAreChangedAtOnce(t *testing.T) {
 	require.NoError(t, db.Get(&records, `SELECT json_agg(json_build_object('seq', seq, 'broker', 0)) FROM inbox_stored WHERE state = 'dead'`))
 
 	for _, s := range []struct{ file, name, rows string }{
-		{file: "outbox.sql", name: "requeue", rows: numbers},
-		{file: "outbox.sql", name: "discard", rows: numbers},
-		{file: "bulk.sql", name: "requeue_records", rows: records},
+		{file: "outbox.sql", name: "requeue_dead_rows", rows: numbers},
+		{file: "outbox.sql", name: "discard_dead_rows", rows: numbers},
+		{file: "bulk.sql", name: "replay_stored_rows", rows: records},
 		{file: "dead.sql", name: "discard_dead", rows: numbers},
 	} {
 		queries, err := dialect.Postgres.Queries(s.file)

@@ -151,7 +151,7 @@ func (q *keyedQueue) search() []string {
 	testutil.Eventually(q.t, "a claim that searches for ordering keys", func() bool {
 		q.queries = nil
 		ids = q.pass()
-		return q.filter.SelectsAll() || slices.Contains(q.queries, statements["claimable_keys_marked"])
+		return q.filter.SelectsAll() || slices.Contains(q.queries, statements["list_claimable_keys_marked"])
 	}, testutil.Every(20*time.Millisecond), testutil.Showing(func() string { return strings.Join(q.queries, "\n") }))
 	return ids
 }

@@ -23,16 +23,16 @@ func TestC3_ClaimDoesNotReadTheBacklog(t *testing.T) {
 	noMark := fmt.Sprintf("'%d'", math.MinInt64)
 	const everyTopic = `'{"patterns": [{"name": "", "prefix": true, "selects": true}]}'`
 	statements := []struct{ file, before, name, args string }{
-		{"outbox.sql", "before_claim", "claim_marked", claim + ", " + noMark},
-		{"outbox.sql", "before_claim", "claim_marked", claim + ", 1"},
-		{"outbox.sql", "before_claim", "claim_keyless", claim + ", " + noMark},
-		{"outbox.sql", "before_claim", "claim_marked_one", "'o', 'r', 60000000, 0, " + noMark},
-		{"outbox.sql", "before_claim", "claimable_keys_marked", everyTopic + ", '', 1000, " + noMark},
-		{"stored.sql", "before_claim", "claim_marked", claim + ", 'billing', '', " + noMark},
-		{"stored.sql", "before_claim", "claim_marked", claim + ", 'billing', '', 1"},
-		{"stored.sql", "before_claim", "claim_keyless", claim + ", 'billing', '', " + noMark},
-		{"stored.sql", "before_claim", "claim_keyless", claim + ", 'billing', '', 1"},
-		{"poll.sql", "before_poll", "poll", `'["billing"]'`},
+		{"outbox.sql", "use_indexes_to_claim", "claim_marked", claim + ", " + noMark},
+		{"outbox.sql", "use_indexes_to_claim", "claim_marked", claim + ", 1"},
+		{"outbox.sql", "use_indexes_to_claim", "claim_keyless", claim + ", " + noMark},
+		{"outbox.sql", "use_indexes_to_claim", "claim_marked_one", "'o', 'r', 60000000, 0, " + noMark},
+		{"outbox.sql", "use_indexes_to_claim", "list_claimable_keys_marked", everyTopic + ", '', 1000, " + noMark},
+		{"stored.sql", "use_indexes_to_claim", "claim_marked", claim + ", 'billing', '', " + noMark},
+		{"stored.sql", "use_indexes_to_claim", "claim_marked", claim + ", 'billing', '', 1"},
+		{"stored.sql", "use_indexes_to_claim", "claim_keyless", claim + ", 'billing', '', " + noMark},
+		{"stored.sql", "use_indexes_to_claim", "claim_keyless", claim + ", 'billing', '', 1"},
+		{"poll.sql", "use_indexes_to_poll", "list_due_queues", `'["billing"]'`},
 	}
 
 	db, _ := fixture.OpenPostgresDSN(t)

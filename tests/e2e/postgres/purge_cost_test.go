@@ -67,7 +67,7 @@ func purgePlan(t *testing.T, db *sqlx.DB, age time.Duration, chunk int) fixture.
 	t.Helper()
 	queries, err := dialect.Postgres.Queries("purge.sql")
 	require.NoError(t, err)
-	return fixture.ExplainAfter(t, db, useIndexes(t), queries["delete_inbox"], time.Now().Add(-age).UnixMicro(), chunk, 0)
+	return fixture.ExplainAfter(t, db, useIndexes(t), queries["purge_inbox_rows"], time.Now().Add(-age).UnixMicro(), chunk, 0)
 }
 
 func useIndexes(t *testing.T) string {

@@ -36,13 +36,13 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 			file, name string
 			args       []any
 		}{
-			{"fence.sql", "start", []any{rows + 1, "r", " (claimed)"}},
-			{"inbox_cancel.sql", "unclaim", []any{rows + 1, " (claimed)"}},
-			{"purge.sql", "lock_stored", []any{time.Now().Add(-time.Hour).UnixMicro(), chunk, 0, 0, "canceled"}},
-			{"purge.sql", "strip", []any{"[1, 3]"}},
+			{"fence.sql", "mark_started", []any{rows + 1, "r", " (claimed)"}},
+			{"inbox_cancel.sql", "release_unstarted_claim", []any{rows + 1, " (claimed)"}},
+			{"purge.sql", "lock_expired_stored", []any{time.Now().Add(-time.Hour).UnixMicro(), chunk, 0, 0, "canceled"}},
+			{"purge.sql", "strip_stored_rows", []any{"[1, 3]"}},
 			{"purge.sql", "delete_expired", []any{"[1, 3]"}},
 			{"purge.sql", "delete_related", []any{`[{"consumer": "billing", "id": "2"}]`}},
-			{"outbox_erase.sql", "lock", []any{"5000ms", "[1, 3]"}},
+			{"outbox_erase.sql", "lock_rows", []any{"5000ms", "[1, 3]"}},
 		} {
 			queries, err := dialect.Postgres.Queries(c.file)
 			require.NoError(t, err)

@@ -88,7 +88,7 @@ func checkByteLimit(t *testing.T, b *box) {
 	seqs := []int64{seqBase + 3, missing, seqBase + 1, seqBase + 2}
 	for limit, want := range map[int]int{1: 1, 20: 1, 21: 3, 40: 3, 41: 4, 1000: 4} {
 		var got []int64
-		b.statement("contents", []any{sqlrun.JSON(seqs), len(seqs), limit}, func(scan sqlrun.Scan) error {
+		b.statement("read_"+b.name+"_contents", []any{sqlrun.JSON(seqs), len(seqs), limit}, func(scan sqlrun.Scan) error {
 			var seq int64
 			var other any
 			err := scan(&seq, &other, &other, &other, &other, &other, &other, &other)
@@ -102,7 +102,7 @@ func checkByteLimit(t *testing.T, b *box) {
 
 func checkNewest(t *testing.T, b *box, count int) {
 	newest := func(before int64) (numbers []int, states []string) {
-		b.statement("newest", []any{before, 3}, func(scan sqlrun.Scan) error {
+		b.statement("list_"+b.name+"_newest", []any{before, 3}, func(scan sqlrun.Scan) error {
 			var seq, at int64
 			var state string
 			var other any
@@ -130,8 +130,8 @@ func checkNewest(t *testing.T, b *box, count int) {
 	require.Equal(t, want, states)
 }
 
-// statement runs the box's variant of a statement in search.sql.
+// statement runs a statement of search.sql.
 func (b *box) statement(name string, args []any, row func(sqlrun.Scan) error) {
 	db := sqlrun.New(uow.New(b.Beginner, b.Dialect), "search.sql")
-	require.NoError(b.t, db.InReadTx(b.t.Context(), func(ctx context.Context) error { return db.Each(ctx, b.name+"_"+name, args, row) }))
+	require.NoError(b.t, db.InReadTx(b.t.Context(), func(ctx context.Context) error { return db.Each(ctx, name, args, row) }))
 }

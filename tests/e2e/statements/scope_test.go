@@ -182,35 +182,35 @@ func scopeCases(rows []row) []scopeCase {
 
 	return []scopeCase{
 		{
-			statements:  []string{"stored.release", "stored.reject"},
+			statements:  []string{"stored.release_claims", "stored.reject_claims"},
 			args:        args{"leases": leases("c")},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},
 		{
-			statements:  []string{"stored.renew"},
+			statements:  []string{"stored.renew_claims"},
 			args:        args{"leases": leases("c"), "duration": 1},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},
 		{
-			statements:  []string{"failures.back_off"},
+			statements:  []string{"failures.back_off_expired_leases"},
 			args:        args{"leases": leases("c")},
 			wantChanges: "~stored:running",
 		},
 		{
-			statements:  []string{"retry.retried"},
+			statements:  []string{"retry.delete_leased_retries"},
 			args:        args{"leases": leases("c")},
 			wantChanges: "-stored:running",
 		},
 		{
-			statements:  []string{"outbox.release", "outbox.reject", "outbox.complete_claims"},
+			statements:  []string{"outbox.release_claims", "outbox.reject_claims", "outbox.complete_claims"},
 			args:        args{"leases": leases(outboxQueue)},
 			wantRows:    1,
 			wantChanges: "~outbox:running",
 		},
 		{
-			statements:  []string{"outbox.renew"},
+			statements:  []string{"outbox.renew_claims"},
 			args:        args{"leases": leases(outboxQueue), "duration": 1},
 			wantRows:    1,
 			wantChanges: "~outbox:running",
@@ -245,33 +245,33 @@ func scopeCases(rows []row) []scopeCase {
 		},
 
 		{
-			statements:  []string{"fence.fence"},
-			followedBy:  "fence.fence_ledger",
+			statements:  []string{"fence.mark_processed"},
+			followedBy:  "fence.mark_inbox_rows_processed",
 			args:        args{"leases": leases("c")},
 			wantRows:    1,
 			wantChanges: "~stored:running ~dedup:running",
 		},
 		{
-			statements:  []string{"fence.fence_one"},
+			statements:  []string{"fence.mark_processed_one"},
 			args:        args{"seq": running, "token": "token"},
 			wantRows:    1,
 			wantChanges: "~stored:running ~dedup:running",
 		},
 		{
-			statements:  []string{"fence.fence_bury"},
-			followedBy:  "fence.fence_bury_ledger",
+			statements:  []string{"fence.mark_claimed_dead"},
+			followedBy:  "fence.delete_inbox_row_of_dead",
 			args:        args{"seq": running, "token": "token", "error": "failed", "failures": 1},
 			wantRows:    1,
 			wantChanges: "~stored:running -dedup:running",
 		},
 		{
-			statements:  []string{"fence.start"},
+			statements:  []string{"fence.mark_started"},
 			args:        args{"seq": running, "token": "token", "ownerSuffix": "er"},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},
 		{
-			statements:  []string{"leased.lease"},
+			statements:  []string{"leased.acquire_lease"},
 			args:        args{"consumer": "c", "id": "done", "token": "new", "duration": 1},
 			wantChanges: "~dedup:done",
 		},
@@ -291,31 +291,31 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "-dedup:held",
 		},
 		{
-			statements: []string{"lifecycle.retry_leased"},
+			statements: []string{"lifecycle.is_retry_leased"},
 			args:       args{"consumer": "c", "id": "retrying", "seq": seq(retries, "retrying"), "token": "token"},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.lock_record"},
+			statements: []string{"lifecycle.lock_stored_row"},
 			args:       args{"seq": seq("c", "expired"), "token": "token"},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.lock_record"},
+			statements: []string{"lifecycle.lock_stored_row"},
 			args:       args{"seq": seq("c", "expired"), "token": ""},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.lock_record"},
+			statements: []string{"lifecycle.lock_stored_row"},
 			args:       args{"seq": seq("c", "pending"), "token": ""},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.lock_record"},
+			statements: []string{"lifecycle.lock_stored_row"},
 			args:       args{"seq": running, "token": ""},
 		},
 		{
-			statements: []string{"lifecycle.read_record"},
+			statements: []string{"lifecycle.read_stored_row"},
 			args:       args{"seq": running},
 			wantRows:   1,
 		},
@@ -329,17 +329,17 @@ func scopeCases(rows []row) []scopeCase {
 			args:       args{"queue": "c", "id": "running", "token": "stale", "known": true},
 		},
 		{
-			statements:  []string{"lifecycle.move_record"},
+			statements:  []string{"lifecycle.set_stored_identity"},
 			args:        args{"seq": seq("c", "dead"), "id": "moved", "key": nil, "metadata": "{}", "error": "failed", "digest": 1},
 			wantChanges: "-stored:dead +stored:moved",
 		},
 		{
-			statements:  []string{"lifecycle.delete_record"},
+			statements:  []string{"lifecycle.delete_stored_row"},
 			args:        args{"seq": seq("c", "dead")},
 			wantChanges: "-stored:dead",
 		},
 		{
-			statements: []string{"lifecycle.update_record"},
+			statements: []string{"lifecycle.update_stored_row"},
 			args: args{
 				"seq": running, "queue": "c", "state": "dead", "tenant": "t", "key": nil,
 				"metadata": "{}", "error": "failed", "failures": 1, "delay": 0, "digest": 1,
@@ -347,40 +347,40 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "~stored:running",
 		},
 		{
-			statements: []string{"lifecycle.failing_for", "dead.failure_count", "inbox.exists"},
+			statements: []string{"lifecycle.read_failing_duration", "dead.read_failure_count", "inbox.read_inbox_state"},
 			args:       args{"consumer": "c", "id": "running"},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.failing_for", "dead.failure_count", "inbox.exists"},
+			statements: []string{"lifecycle.read_failing_duration", "dead.read_failure_count", "inbox.read_inbox_state"},
 			args:       args{"consumer": "c", "id": "foreign"},
 		},
 		{
-			statements:  []string{"dead.fail"},
+			statements:  []string{"dead.increment_failure_count"},
 			args:        args{"consumer": "c", "id": "running", "topic": "x", "error": "failed", "increment": 1, "inHandler": true},
 			wantRows:    1,
 			wantChanges: "~failures:running",
 		},
 		{
-			statements:  []string{"dead.uncount"},
+			statements:  []string{"dead.decrement_failure_count"},
 			args:        args{"consumer": "c", "id": "running"},
 			wantChanges: "~failures:running",
 		},
 		{
-			statements: []string{"dead.uncount"},
+			statements: []string{"dead.decrement_failure_count"},
 			args:       args{"consumer": "c", "id": "pending"},
 		},
 		{
-			statements: []string{"dead.uncount_last"},
+			statements: []string{"dead.delete_failure_count_of_one"},
 			args:       args{"consumer": "c", "id": "running"},
 		},
 		{
-			statements:  []string{"dead.uncount_last", "dead.forget"},
+			statements:  []string{"dead.delete_failure_count_of_one", "dead.delete_failure_count"},
 			args:        args{"consumer": "c", "id": "pending"},
 			wantChanges: "-failures:pending",
 		},
 		{
-			statements: []string{"dead.bury"},
+			statements: []string{"dead.upsert_dead_row"},
 			args: args{
 				"consumer": "c", "id": "dead", "topic": "x", "payload": payload, "metadata": "{}",
 				"error": "failed", "failures": 1, "tenant": "t", "key": nil,
@@ -389,7 +389,7 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "~stored:dead",
 		},
 		{
-			statements: []string{"dead.bury"},
+			statements: []string{"dead.upsert_dead_row"},
 			args: args{
 				"consumer": "c", "id": "foreign", "topic": "x", "payload": payload, "metadata": "{}",
 				"error": "failed", "failures": 1, "tenant": "t", "key": nil,
@@ -398,7 +398,7 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "+stored:foreign",
 		},
 		{
-			statements: []string{"retry.postpone"},
+			statements: []string{"retry.upsert_retry"},
 			args: args{
 				"queue": retries, "id": "retry", "topic": "x", "payload": payload, "metadata": "{}",
 				"error": "failed", "failures": 1, "tenant": "t", "key": nil, "orderingKey": nil,
@@ -407,13 +407,13 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "~retries:retry",
 		},
 		{
-			statements:  []string{"retry.postpone_again"},
+			statements:  []string{"retry.back_off_claimed"},
 			args:        args{"seq": running, "token": "token", "error": "failed", "failures": 1, "delay": 1},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},
 		{
-			statements: []string{"retry.behind"},
+			statements: []string{"retry.insert_blocked"},
 			args: args{
 				"queue": retries, "id": "foreign", "topic": "x", "payload": payload, "metadata": "{}",
 				"tenant": "t", "key": nil, "orderingKey": "k", "digest": 1,
@@ -421,14 +421,14 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "+retries:foreign",
 		},
 		{
-			statements: []string{"retry.behind"},
+			statements: []string{"retry.insert_blocked"},
 			args: args{
 				"queue": retries, "id": "retry", "topic": "x", "payload": payload, "metadata": "{}",
 				"tenant": "t", "key": nil, "orderingKey": "k", "digest": 1,
 			},
 		},
 		{
-			statements:  []string{"retry.unpostpone"},
+			statements:  []string{"retry.delete_stored_row_by_id"},
 			args:        args{"queue": retries, "id": "retry"},
 			wantChanges: "-retries:retry",
 		},
@@ -484,33 +484,33 @@ func TestB17_C6_RowAfterItsLeaseEnds(t *testing.T) {
 		held      bool // the row keeps its lease
 		want      result
 	}{
-		{statement: "outbox.release", row: outgoing, want: result{state: "pending"}},
-		{statement: "outbox.reject", row: outgoing, allowed: 2, want: result{state: "pending", failures: 1}},
+		{statement: "outbox.release_claims", row: outgoing, want: result{state: "pending"}},
+		{statement: "outbox.reject_claims", row: outgoing, allowed: 2, want: result{state: "pending", failures: 1}},
 		{
-			statement: "outbox.reject", row: outgoing, delay: 1, allowed: 2,
+			statement: "outbox.reject_claims", row: outgoing, delay: 1, allowed: 2,
 			want: result{state: "pending", failures: 1, delayed: true},
 		},
 		{
-			statement: "outbox.reject", row: outgoing, delay: 1, allowed: 2, held: true,
+			statement: "outbox.reject_claims", row: outgoing, delay: 1, allowed: 2, held: true,
 			want: result{state: "leased", failures: 1},
 		},
-		{statement: "outbox.reject", row: outgoing, delay: 1, allowed: 1, want: result{state: "dead", failures: 1}},
+		{statement: "outbox.reject_claims", row: outgoing, delay: 1, allowed: 1, want: result{state: "dead", failures: 1}},
 		{
-			statement: "outbox.reject", row: outgoing, delay: 1, allowed: 1, held: true,
+			statement: "outbox.reject_claims", row: outgoing, delay: 1, allowed: 1, held: true,
 			want: result{state: "dead", failures: 1},
 		},
-		{statement: "stored.release", row: accepted, want: result{state: "accepted"}},
-		{statement: "stored.reject", row: accepted, want: result{state: "accepted", failures: 1}},
+		{statement: "stored.release_claims", row: accepted, want: result{state: "accepted"}},
+		{statement: "stored.reject_claims", row: accepted, want: result{state: "accepted", failures: 1}},
 		{
-			statement: "failures.back_off", row: accepted, delay: 1,
+			statement: "failures.back_off_expired_leases", row: accepted, delay: 1,
 			want: result{state: "accepted", failures: 1, delayed: true},
 		},
 		{
-			statement: "failures.back_off", row: waitingRetry, delay: 1,
+			statement: "failures.back_off_expired_leases", row: waitingRetry, delay: 1,
 			want: result{state: "accepted", failures: 0, delayed: true}, // it has only waited
 		},
 		{
-			statement: "failures.back_off", row: failedRetry, delay: 1,
+			statement: "failures.back_off_expired_leases", row: failedRetry, delay: 1,
 			want: result{state: "accepted", failures: 2, delayed: true},
 		},
 	}
@@ -643,12 +643,12 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 }
 
 func (c duplicateCase) checkLookups(tx transaction) {
-	single := tx.run("inbox.find_first", args{"consumer": "c", "id": c.id, "tenant": c.tenant, "key": c.key})
+	single := tx.run("inbox.find_inbox_row", args{"consumer": "c", "id": c.id, "tenant": c.tenant, "key": c.key})
 	require.Equal(tx.t, c.original, stateAndID(single))
 
 	// The batch's result starts with the position n, and has empty columns if no record matches.
 	messages := fmt.Sprintf(`[{"n":0,"id":%q,"tenant":%q,"key":%q}]`, c.id, c.tenant, c.key)
-	batch := tx.run("batch.find_batch_first", args{"consumer": "c", "messages": messages})
+	batch := tx.run("batch.find_inbox_rows", args{"consumer": "c", "messages": messages})
 	require.Equal(tx.t, c.original, stateAndID([]string{strings.TrimLeft(strings.Join(batch, ""), "0:")}))
 }
 

@@ -100,7 +100,7 @@ func (q throttledQueue) canStart(r row) bool {
 func (q throttledQueue) checkTenants(tx transaction) {
 	inner := q.tenants[1 : len(q.tenants)-1]
 
-	got := tx.search("tenants", args{"queue": q.name, "now": q.now, "firstTenant": inner[0], "limit": len(inner)})
+	got := tx.search("list_tenants", args{"queue": q.name, "now": q.now, "firstTenant": inner[0], "limit": len(inner)})
 
 	require.Len(tx.t, got, len(inner))
 	for i, text := range got {
@@ -117,14 +117,14 @@ func (q throttledQueue) checkTenants(tx transaction) {
 }
 
 func (q throttledQueue) checkNewest(tx transaction) {
-	got := tx.search("newest", args{"queue": q.name, "now": q.now, "limit": 1000})
+	got := tx.search("list_newest", args{"queue": q.name, "now": q.now, "limit": 1000})
 
 	want := each(q.due, func(r row) string { return r.tenant + ":" + bit[q.canStart(r)] })
 	requireSame(tx.t, want, got)
 }
 
 func (q throttledQueue) checkOldest(tx transaction) {
-	got := tx.search("oldest", args{"queue": q.name, "now": q.now, "tenant": "t03", "limit": 1000})
+	got := tx.search("list_oldest", args{"queue": q.name, "now": q.now, "tenant": "t03", "limit": 1000})
 
 	want := each(ofTenant("t03", q.due), func(r row) string { return fmt.Sprint(r.seq, ":", bit[q.canStart(r)]) })
 	require.Equal(tx.t, want, got)
@@ -146,7 +146,7 @@ func (q throttledQueue) checkHeads(tx transaction) {
 			want = append(want, fmt.Sprint(r.seq, ":", bit[q.canStart(r) && r.tenant == tenant], ":", key, ":", i+1))
 		}
 
-		got := tx.search("heads", args{"queue": q.name, "now": q.now, "tenant": tenant, "limit": limit, "afterKey": keys[0]})
+		got := tx.search("list_heads", args{"queue": q.name, "now": q.now, "tenant": tenant, "limit": limit, "afterKey": keys[0]})
 
 		requireSame(tx.t, want, got, tenant)
 	}
@@ -159,9 +159,9 @@ func (q throttledQueue) checkLeases(tx transaction) {
 		return fmt.Sprint(r.seq, ":", r.tenant, ":owner:", bit[expiredInQueue])
 	})
 
-	requireSame(tx.t, want, tx.run("throttle.leases", args{"queue": q.name, "now": q.now}))
+	requireSame(tx.t, want, tx.run("throttle.list_leases", args{"queue": q.name, "now": q.now}))
 
-	if tx.text(tx.t, "throttle.leases_marked") == "" {
+	if tx.text(tx.t, "throttle.list_leases_marked") == "" {
 		return
 	}
 
@@ -171,7 +171,7 @@ func (q throttledQueue) checkLeases(tx transaction) {
 		"by time":   {"queue": q.name, "now": q.now, "seqs": "[]", "endsAfter": 0},
 		"by both":   {"queue": q.name, "now": q.now, "seqs": all, "endsAfter": q.now},
 	} {
-		requireSame(tx.t, want, tx.run("throttle.leases_marked", named), selection)
+		requireSame(tx.t, want, tx.run("throttle.list_leases_marked", named), selection)
 	}
 }
 
@@ -186,7 +186,7 @@ func (q throttledQueue) checkLease(tx transaction, state string) {
 		}
 	}
 
-	got := tx.run("throttle.lease", args{
+	got := tx.run("throttle.claim_rows", args{
 		"queue": q.name, "now": q.now, "seqs": sqlrun.JSON(seqs), "state": state,
 		"owner": "owner", "token": "new", "until": micros(1),
 	})
@@ -212,22 +212,22 @@ func TestB18_RatesBelongToTheirConsumerAndTenant(t *testing.T) {
 			})
 
 			// The columns are the tenant, the used starts, and the time of the save.
-			require.Equal(tx.t, []string{"t:1:4"}, tx.run("throttle.rates", args{"consumer": "c", "tenants": `["t"]`}))
+			require.Equal(tx.t, []string{"t:1:4"}, tx.run("throttle.list_rates", args{"consumer": "c", "tenants": `["t"]`}))
 
 			tx.run("throttle.purge_rates", args{"consumer": "c", "now": 20, "limit": 100})
 
-			require.Equal(tx.t, []string{"u:2:4"}, tx.run("throttle.rates", args{"consumer": "c", "tenants": `["t","u"]`}))
-			require.Len(tx.t, tx.run("throttle.rates", args{"consumer": "b", "tenants": `["t","u"]`}), 2)
+			require.Equal(tx.t, []string{"u:2:4"}, tx.run("throttle.list_rates", args{"consumer": "c", "tenants": `["t","u"]`}))
+			require.Len(tx.t, tx.run("throttle.list_rates", args{"consumer": "b", "tenants": `["t","u"]`}), 2)
 		})
 
 		d.subtest(t, "row of the consumer", func(tx transaction) {
 			lock := func(consumer string) (savedColumns []string) {
-				return tx.call(d.statement(tx.t, "throttle.lock"), args{"consumer": consumer})[0][:6]
+				return tx.call(d.statement(tx.t, "throttle.lock_throttle"), args{"consumer": consumer})[0][:6]
 			}
 			unused := lock("b")
 			require.Equal(tx.t, unused, lock("c"))
 
-			tx.run("throttle.save", args{
+			tx.run("throttle.save_throttle", args{
 				"consumer":     "c",
 				"used":         1,
 				"startedAt":    2,

@@ -218,7 +218,7 @@ func TestC12_OneStatementCountsAllConsumers(t *testing.T) {
 		check(c, d)
 		require.EqualValues(t, 2, c.statements.Load(), "one for StoredByConsumer, and one for the gauges")
 
-		check(c, withBacklogSQL(t, d, "-- name: count_queues\nSELECT invalid;\n-- name: first_keyed\nSELECT invalid;\n"))
+		check(c, withBacklogSQL(t, d, "-- name: count_queues\nSELECT invalid;\n-- name: has_due_keyed_row\nSELECT invalid;\n"))
 
 		c.limit = 4
 		got, err := inboxstore.New(uow.New(c, d)).StoredByConsumer(t.Context(), names...)

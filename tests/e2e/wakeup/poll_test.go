@@ -263,7 +263,7 @@ func checkPoll(t *testing.T, db *sql.DB, d dialect.Dialect) {
 	require.NoError(t, work.Do(ctx, func(ctx context.Context) error {
 		conn, err := backend.Of(work).StoreConn(ctx)
 		require.NoError(t, err)
-		rows, err := conn.Query(ctx, statements["poll"], string(list))
+		rows, err := conn.Query(ctx, statements["list_due_queues"], string(list))
 		require.NoError(t, err)
 		defer func() { require.NoError(t, rows.Close()) }()
 

@@ -51,15 +51,15 @@ func checkStartupWarnings(ctx context.Context, db *database.DB) []Finding {
 // checkRiskySettings warns about database settings that are risky but may be intentional, such as other
 // roles having access to the messages. The router does not log these warnings at startup.
 func checkRiskySettings(ctx context.Context, db *database.DB) (found []Finding) {
-	// The statement "notices" returns a row for each warning, with the check's name, the cause and the remedy. Not
+	// The statement "list_notices" returns a row for each warning, with the check's name, the cause and the remedy. Not
 	// every dialect has it.
 	statements := db.Diagnostics("database.sql")
-	if !statements.Has("notices") {
+	if !statements.Has("list_notices") {
 		return nil
 	}
 
 	receivedRow := false
-	err := statements.EachWithoutTx(ctx, "notices", nil, func(scan sqlrun.Scan) error {
+	err := statements.EachWithoutTx(ctx, "list_notices", nil, func(scan sqlrun.Scan) error {
 		receivedRow = true
 		var check, cause, remedy string
 		if err := scan(&check, &cause, &remedy); err != nil {

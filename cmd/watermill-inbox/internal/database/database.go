@@ -145,7 +145,7 @@ func (db *DB) RunAndClose(ctx context.Context, fn func(context.Context, *DB) err
 //
 // Row-level security can hide the row from the role. Callers use [DB.RowSecurity] to tell that from a missing table.
 func (db *DB) SchemaVersion(ctx context.Context) (v *int, err error) {
-	_, err = db.Diagnostics("schema.sql").RowWithoutTx(ctx, "version", nil, &v)
+	_, err = db.Diagnostics("schema.sql").RowWithoutTx(ctx, "read_schema_version", nil, &v)
 	if db.Dialect.Classify(err) == dialect.Missing {
 		return nil, nil
 	}

@@ -9,7 +9,7 @@ import (
 // HasVersionTable reports whether the table of the schema version can be read, even if it has no row.
 func (db *DB) HasVersionTable(ctx context.Context) bool {
 	var version *int
-	_, err := db.Diagnostics("schema.sql").RowWithoutTx(ctx, "version", nil, &version)
+	_, err := db.Diagnostics("schema.sql").RowWithoutTx(ctx, "read_schema_version", nil, &version)
 	return err == nil
 }
 

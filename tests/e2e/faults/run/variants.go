@@ -97,7 +97,7 @@ func (v variant) breaks(d dialect.Dialect) (dialect.Dialect, error) {
 		}
 		text, err := fs.ReadFile(d.SQL, path)
 		text = bytes.ReplaceAll(text, []byte("o.lease_token = g.lease_token AND o.state = 'leased'"), []byte("true"))
-		text = bytes.ReplaceAll(text, []byte("-- name: fence_one\n"), []byte("-- name: unused\n")) // so that fence always runs
+		text = bytes.ReplaceAll(text, []byte("-- name: mark_processed_one\n"), []byte("-- name: unused\n")) // so that mark_processed always runs
 		files[path] = &fstest.MapFile{Data: text}
 		return err
 	})

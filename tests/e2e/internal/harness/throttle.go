@@ -16,15 +16,15 @@ func ThrottleSearch(d dialect.Dialect, statement string, args ...any) (name stri
 
 	args = slices.Clone(args)
 	switch statement {
-	case "tenants":
+	case "list_tenants":
 		args[2] = sqlrun.JSON([]map[string]any{{"tenant": args[2], "due": 0, "seq": 0, "others": 0}})
 		markColumns = []any{new(int64), new(int64)}
-	case "newest":
+	case "list_newest":
 		args = append(args, 0, false)
 		markColumns = []any{new(int64), new(int64)}
-	case "oldest":
+	case "list_oldest":
 		args = append(args, 0, 0, args[3])
-	case "heads":
+	case "list_heads":
 		args = append(args, 0, 0)
 	}
 
