@@ -35,8 +35,7 @@ func historyOf(key inbox.Key, entries []historyEntry) (history delivery.History)
 		case entry.state == failureCounted:
 			count = &entry
 		case matchesWithoutKey(entry.key, key):
-			// An earlier release that still runs after the migration does not set must_run in its dead rows.
-			history.MustRun = history.MustRun || entry.mustRun || entry.state == storedDead
+			history.MustRun = history.MustRun || entry.mustRun
 		case entry.state != storedDead: // a dead message has no count
 			countIsOthers = true
 		}

@@ -16,8 +16,8 @@ import (
 // missing digests.
 //
 // No index finds these rows, so each store reads all retrying rows in its first purge, and a few pages of dead rows with
-// each purge. After that, it reads only the rows that have died since. They include those of an earlier release that is
-// still running.
+// each purge. After that, it reads only the rows that have died since. A message that was accepted before migration 12
+// can die at any time, and still has no digest then.
 
 const (
 	maxBackfillPageSize = 500

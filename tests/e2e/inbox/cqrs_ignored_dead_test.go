@@ -39,8 +39,7 @@ func (s *commandService) awaitDeadAsIgnored(ids ...string) {
 	}
 }
 
-// The previous release can still run after the migration, and does not set must_run.
-func TestB7_IgnoredMessageThatDiedInThePreviousReleaseIsDead(t *testing.T) {
+func TestB7_IgnoredMessageThatHasBeenDeadIsDead(t *testing.T) {
 	t.Parallel()
 
 	replayEach := func(s *commandService, store *inboxstore.Store) {
@@ -67,8 +66,7 @@ func TestB7_IgnoredMessageThatDiedInThePreviousReleaseIsDead(t *testing.T) {
 			t.Run(d.Name+"/"+way, func(t *testing.T) {
 				t.Parallel()
 
-				db := d.Open(t)
-				store := inboxstore.New(uow.New(uow.SQLX(db), d.Dialect))
+				store := inboxstore.New(uow.New(uow.SQLX(d.Open(t)), d.Dialect))
 				s := newCommandService(t, store)
 				s.beforeHandle = failPermanently
 				s.run(router.SubscriberConfig{})
@@ -76,8 +74,6 @@ func TestB7_IgnoredMessageThatDiedInThePreviousReleaseIsDead(t *testing.T) {
 				s.send("charge:sent")
 				s.accept("charge:accepted")
 				s.await("dead", "charge:sent", "charge:accepted")
-				_, err := db.ExecContext(t.Context(), "UPDATE inbox_stored SET must_run = false")
-				require.NoError(t, err)
 
 				s.knowsNone.Store(true)
 				repeat(s, store)
