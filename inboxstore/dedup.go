@@ -42,7 +42,7 @@ type dedupStatements struct {
 	begin statementVariants // inserts an inbox row
 	find  statementVariants // reads an inbox row by message ID or idempotency key
 
-	// findHookRecords finds a compensated message, with the arguments and columns of find_batch_first; see
+	// findHookRecords finds a compensated message, with the arguments and columns of find_inbox_rows; see
 	// dedup_compensated.go.
 	findHookRecords string
 
@@ -71,18 +71,18 @@ func (v statementVariants) forKey(key inbox.Key) string {
 // newSQLDedup returns the table whose statements db runs. lockWait is how long an insert waits for another delivery.
 func newSQLDedup(db *sqlrun.Runner, records *storedTable, lockWait time.Duration) *sqlDedup {
 	sql := dedupStatements{
-		begin: statementVariants{general: "begin", keyless: db.FirstAvailable("begin_keyless", "begin")},
+		begin: statementVariants{general: "insert_inbox_row", keyless: db.FirstAvailable("insert_inbox_row_keyless", "insert_inbox_row")},
 		find: statementVariants{
-			general: "find_first",
-			keyless: db.FirstAvailable("find_first_keyless", "find_first"),
+			general: "find_inbox_row",
+			keyless: db.FirstAvailable("find_inbox_row_keyless", "find_inbox_row"),
 		},
-		findHookRecords:   db.FirstAvailable("find_hook_records", "find_batch_first"),
-		leaseLeft:         db.FirstAvailable("lease_left"),
-		fenceInboxRows:    db.FirstAvailable("fence_ledger"),
-		hasKeylessBatch:   db.Has("begin_batch_keyless"),
-		hasFenceOne:       db.Has("fence_one"),
-		hasRestoringFence: db.Has("fence_one_restoring"),
-		canBlockCommits:   db.Has("guard"),
+		findHookRecords:   db.FirstAvailable("find_hook_records", "find_inbox_rows"),
+		leaseLeft:         db.FirstAvailable("read_lease_left"),
+		fenceInboxRows:    db.FirstAvailable("mark_inbox_rows_processed"),
+		hasKeylessBatch:   db.Has("insert_inbox_rows_keyless"),
+		hasFenceOne:       db.Has("mark_processed_one"),
+		hasRestoringFence: db.Has("mark_processed_one_restoring"),
+		canBlockCommits:   db.Has("block_commit"),
 	}
 
 	return &sqlDedup{db: db, sql: sql, records: records, lockWait: lockWait, lockWaitArg: lockTimeout(lockWait)}
@@ -405,7 +405,7 @@ func (s *sqlDedup) undoInsertIfStale(
 	}
 
 	args := []any{key.Consumer, key.MessageID, claim.lease.Seq, claim.lease.Receipt}
-	stillLeased, err := s.db.Row(ctx, "retry_leased", args, new(int))
+	stillLeased, err := s.db.Row(ctx, "is_retry_leased", args, new(int))
 	if err != nil {
 		return false, err
 	}

@@ -99,7 +99,7 @@ func (s *sqlDedup) findFailedDuplicates(ctx context.Context, key inbox.Key) (dup
 
 	const maxRowsRead = 1000 // of all consumers and tenants
 	args := []any{key.Tenant, key.IdempotencyKey, maxRowsRead, rowformat.RetrySuffix}
-	err = s.db.Each(ctx, "find_former_holder", args, func(scan sqlrun.Scan) error {
+	err = s.db.Each(ctx, "find_stored_rows_by_key", args, func(scan sqlrun.Scan) error {
 		var queue, id string
 		if err := scan(&queue, &id); err != nil {
 			return err

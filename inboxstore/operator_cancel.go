@@ -241,7 +241,7 @@ func (s *canceler) cancelOrReschedule(ctx context.Context, r changeRequest) (res
 			result = r.unchangedResult(state)
 
 			// A claimed message can still be changed until its delivery starts. Treat it as pending for now;
-			// the statement unclaim then finds out whether it has started.
+			// the statement release_unstarted_claim then finds out whether it has started.
 			if state == inbox.StateRunning && lockTimeoutErr == nil {
 				everyRow := func(fact) bool { return true }
 				state = c.stateIfUnclaimed(everyRow)
@@ -309,7 +309,7 @@ func (s *canceler) applyChange(ctx context.Context, r changeRequest, c *messageR
 		}
 
 		// The statement sets the row's due time.
-		if _, err := s.db.Exec(ctx, "reschedule", row.Seq, max(due, now)); err != nil {
+		if _, err := s.db.Exec(ctx, "reschedule_stored_row", row.Seq, max(due, now)); err != nil {
 			return err
 		}
 	}
@@ -495,7 +495,7 @@ func (s *canceler) markCanceled(ctx context.Context, c *messageRows, seq, digest
 
 	// The statement also ends the row's lease, and moves the row to the main queue, which has the consumer's name,
 	// because the statements of the retry queue treat each of its rows as unfinished.
-	_, err = s.db.Exec(ctx, "cancel", seq, c.consumer, c.now.UnixMicro())
+	_, err = s.db.Exec(ctx, "cancel_stored_row", seq, c.consumer, c.now.UnixMicro())
 	return err
 }
 
@@ -526,7 +526,7 @@ func (s *canceler) deleteOtherQueuedRows(ctx context.Context, c *messageRows, se
 
 		sharesQueue := slices.ContainsFunc(rows, func(f *fact) bool { return f.Seq == seq && f.queue == other.queue })
 		if sharesQueue {
-			// stmtDeleteStoredRow deletes by queue and ID, so it would delete row seq too. Only a dead row can share
+			// delete_stored_row_by_id deletes by queue and ID, so it would delete row seq too. Only a dead row can share
 			// the queue (see superseded in dialect/mysql/dead.sql), and discard_dead deletes such a row by its number.
 			_, err = s.records.deleteDead(ctx, other.Seq)
 		} else {

@@ -884,7 +884,7 @@ func (r *eraser) hasSourcePayload(ctx context.Context, source *erasure.Source, r
 	all := len(rows) > 0
 	for _, row := range rows {
 		var same bool
-		err := r.db.Each(ctx, "payload", []any{row.Seq}, func(scan sqlrun.Scan) error {
+		err := r.db.Each(ctx, "read_payload", []any{row.Seq}, func(scan sqlrun.Scan) error {
 			var payload []byte
 			err := scan(&payload)
 			same = source.Matches(row.Topic, payload)

@@ -113,15 +113,15 @@ func (r *eraser) eraseRow(ctx context.Context, row *fact) error {
 		return err
 	}
 
-	// The statement erase clears the payload, digest, metadata, content type, source and ordering key. It replaces the
-	// last error with editor, so nil clears that too. The original of an edited message must retain the error's first line,
-	// which names the editor, because that line identifies the row as an original.
+	// The statement erase_stored_row clears the payload, digest, metadata, content type, source and ordering key. It
+	// replaces the last error with editor, so nil clears that too. The original of an edited message must retain the
+	// error's first line, which names the editor, because that line identifies the row as an original.
 	var editor any
 	if row.isOriginal {
 		editor = rowformat.EditorLine(row.By)
 	}
 
-	_, err := r.db.Exec(ctx, "erase", row.Seq, editor)
+	_, err := r.db.Exec(ctx, "erase_stored_row", row.Seq, editor)
 	return err
 }
 

@@ -178,7 +178,7 @@ func (r *eraser) findReplayed(ctx context.Context) (found []messageRef, err erro
 
 	consumers := []string{r.erasure.Consumer}
 	if r.erasure.Consumer == "" {
-		consumers, err = queryConsumers(ctx, db, "inbox_consumers")
+		consumers, err = queryConsumers(ctx, db, "list_inbox_consumers")
 		if err != nil {
 			return nil, err
 		}

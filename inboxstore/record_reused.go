@@ -79,7 +79,7 @@ func (s *storedTable) saveIdentity(ctx context.Context, r *record) error {
 	// The database's encoding may lack a character that decoding the metadata has unescaped.
 	metadata := storage.EscapeASCII(r.metadata())
 
-	_, err := s.db.Exec(ctx, "move_record", r.seq, r.key.MessageID, nullable(r.key.IdempotencyKey), metadata,
+	_, err := s.db.Exec(ctx, "set_stored_identity", r.seq, r.key.MessageID, nullable(r.key.IdempotencyKey), metadata,
 		r.lastError.String, knownid.Arg(r.key.Digest))
 	return err
 }

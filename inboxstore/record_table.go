@@ -24,7 +24,7 @@ func newStoredTable(db *sqlrun.Runner) *storedTable { return &storedTable{db: db
 
 // findRecord returns the number and state of a message's row in one queue. The state is "" if there is no row.
 func (s *storedTable) findRecord(ctx context.Context, queue, id string) (seq int64, state string, err error) {
-	_, err = s.db.Row(ctx, "find_record", []any{queue, id}, &seq, &state)
+	_, err = s.db.Row(ctx, "find_stored_row", []any{queue, id}, &seq, &state)
 	return seq, state, err
 }
 
@@ -34,7 +34,7 @@ func (s *storedTable) readRecord(ctx context.Context, seq int64) (*record, error
 	var payload []byte
 	var dueAt storage.Time
 
-	found, err := s.db.Row(ctx, "read_record", []any{seq}, append(r.lockScanDest(), &payload, &dueAt)...)
+	found, err := s.db.Row(ctx, "read_stored_row", []any{seq}, append(r.lockScanDest(), &payload, &dueAt)...)
 	if err != nil {
 		return nil, err
 	}
@@ -128,7 +128,7 @@ func (s *storedTable) findUnprocessed(ctx context.Context, consumer, id string) 
 // row does not exist.
 func (s *storedTable) lockRow(ctx context.Context, lease storage.Lease) (*record, error) {
 	r := &record{seq: lease.Seq}
-	found, err := s.db.Row(ctx, "lock_record", []any{lease.Seq, lease.Receipt}, r.lockScanDest()...)
+	found, err := s.db.Row(ctx, "lock_stored_row", []any{lease.Seq, lease.Receipt}, r.lockScanDest()...)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +151,7 @@ func (s *storedTable) lockUnleased(ctx context.Context, seq int64) (*record, err
 // wait limits the wait for a lock, because a hung handler lets its lease expire while its open transaction keeps the row
 // locked indefinitely.
 func (s *storedTable) lockRows(ctx context.Context, seqs []int64, wait time.Duration) (records []*record, err error) {
-	err = s.db.Each(ctx, "lock_records", []any{seqList(seqs...), lockTimeout(wait)}, func(scan sqlrun.Scan) error {
+	err = s.db.Each(ctx, "lock_stored_rows", []any{seqList(seqs...), lockTimeout(wait)}, func(scan sqlrun.Scan) error {
 		r := new(record)
 		if err := scan(append([]any{&r.seq}, r.lockScanDest()...)...); err != nil {
 			return err
@@ -168,13 +168,13 @@ func (s *storedTable) lockRows(ctx context.Context, seqs []int64, wait time.Dura
 
 // deleteInQueue deletes the rows with the given ID from one queue, and reports whether there were any.
 func (s *storedTable) deleteInQueue(ctx context.Context, queue, id string) (deleted bool, err error) {
-	n, err := s.db.Exec(ctx, stmtDeleteStoredRow, queue, id)
+	n, err := s.db.Exec(ctx, "delete_stored_row_by_id", queue, id)
 	return n > 0, err
 }
 
 // deleteRow deletes row seq.
 func (s *storedTable) deleteRow(ctx context.Context, seq int64) error {
-	_, err := s.db.Exec(ctx, "delete_record", seq)
+	_, err := s.db.Exec(ctx, "delete_stored_row", seq)
 	return err
 }
 
@@ -185,7 +185,7 @@ func (s *storedTable) deleteDead(ctx context.Context, seqs ...int64) (consumers 
 
 // listQueues returns the names of the queues that have rows.
 func (s *storedTable) listQueues(ctx context.Context) ([]string, error) {
-	return queryConsumers(ctx, s.db, stmtListQueues)
+	return queryConsumers(ctx, s.db, "list_queues")
 }
 
 // markMustRun sets must_run in the row with the given ID, if mustRun or the message's failure count requires that. If
@@ -205,7 +205,7 @@ func (s *storedTable) clearBacklogKey(ctx context.Context, consumer, id string) 
 
 // relabel saves the message ID, the delivery header and the error of r, whose row the caller has locked.
 func (s *storedTable) relabel(ctx context.Context, r *record, escape escapeFunc) error {
-	_, err := s.db.Exec(ctx, "relabel_record", r.seq, r.key.MessageID, escape(r.metadata()), nullable(escape(r.lastError.String)))
+	_, err := s.db.Exec(ctx, "relabel_stored_row", r.seq, r.key.MessageID, escape(r.metadata()), nullable(escape(r.lastError.String)))
 	return err
 }
 
@@ -221,7 +221,7 @@ func (s *storedTable) upsertDead(ctx context.Context, r *record, escape escapeFu
 		occurredAt = r.occurredAt.UnixMicro()
 	}
 
-	_, err := s.db.Exec(ctx, "bury",
+	_, err := s.db.Exec(ctx, "upsert_dead_row",
 		key.Consumer, key.MessageID, escape(r.topic), r.payload(), escape(metadata),
 		escape(r.lastError.String), r.attempts, key.Tenant, nullable(key.IdempotencyKey), knownid.Arg(key.Digest),
 		nullable(r.orderingKey), nullable(r.contentType), nullable(r.source), occurredAt)
@@ -277,10 +277,11 @@ func (s *storedTable) insertEmptyDead(ctx context.Context, key inbox.Key, topic 
 		noAttempts = 0
 	)
 
-	// The statement bury inserts the dead row into inbox_stored. It does not return the number, so findRecord reads it.
+	// The statement upsert_dead_row inserts the dead row into inbox_stored. It does not return the number, so
+	// findRecord reads it.
 	var noIdempotencyKey, noDigest, noOrderingKey, noContentType, noSource, noOccurrence any
 	noPayload := []byte{}
-	_, err = s.db.Exec(ctx, "bury",
+	_, err = s.db.Exec(ctx, "upsert_dead_row",
 		key.Consumer, key.MessageID, topic, noPayload, noMetadata, noError, noAttempts, key.Tenant, noIdempotencyKey,
 		noDigest, noOrderingKey, noContentType, noSource, noOccurrence)
 	if err != nil {

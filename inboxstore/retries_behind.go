@@ -72,8 +72,8 @@ func (s *sqlRetries) storeBehind(
 		return true, false, s.setMustRun(ctx, r)
 	}
 
-	// stmtInsertBlocked appends r to the retry queue, unless that queue already has its ID.
-	return true, false, s.enqueue(ctx, r, escape, stmtInsertBlocked, keyArgs(r)...)
+	// insert_blocked appends r to the retry queue, unless that queue already has its ID.
+	return true, false, s.enqueue(ctx, r, escape, "insert_blocked", keyArgs(r)...)
 }
 
 // yieldsToRedelivery reports whether a redelivery may run now instead of the stored message known. It may if known is

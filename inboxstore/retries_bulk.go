@@ -16,8 +16,7 @@ import (
 // their row numbers. An intake's inbox rows are changed one at a time.
 //
 // Here an accepted message is one that Accept stored, which has an inbox row unless it is dead. A retry is a
-// broker's message in the retry queue, which has none. In statement names, "begin" inserts inbox rows, "unstage"
-// deletes them, and "forget" deletes failure counts.
+// broker's message in the retry queue, which has none.
 
 // recordJSON is the JSON form of a row in the statements of bulk.sql. The statements read IDs and keys
 // from the row, because JSON cannot hold invalid UTF-8, which another program may have stored.
@@ -88,7 +87,7 @@ type neighbors struct {
 // row decides the state, unless the ID's row is processed or accepted.
 func (s *sqlRetries) findNeighbors(ctx context.Context, records []*record) (map[int64]neighbors, error) {
 	found := make(map[int64]neighbors, len(records))
-	err := s.eachRecord(ctx, "find_records", recordsJSON(records), func(scan sqlrun.Scan) error {
+	err := s.eachRecord(ctx, "read_inbox_states_of_stored", recordsJSON(records), func(scan sqlrun.Scan) error {
 		var seq int64
 		var byID, byKey *string
 		var n neighbors
@@ -181,16 +180,16 @@ func (s *sqlRetries) replay(ctx context.Context, seqs []int64) (consumers []stri
 	// An accepted message needs its inbox row again. The statement skips a message whose ID or idempotency key already
 	// has one.
 	if len(accepted) > 0 {
-		if _, err := s.db.Exec(ctx, stmtInsertReplayedInboxRows, seqList(accepted...), lockTimeout(s.dedup.lockWait)); err != nil {
+		if _, err := s.db.Exec(ctx, "insert_replayed_inbox_rows", seqList(accepted...), lockTimeout(s.dedup.lockWait)); err != nil {
 			return nil, err
 		}
 	}
 
-	// requeue_records makes the rows due now, resets their attempts, and gives them new numbers. It returns the new
+	// replay_stored_rows makes the rows due now, resets their attempts, and gives them new numbers. It returns the new
 	// number and the queue of each. It skips an accepted message that got no inbox row, and a broker's message whose ID
 	// is already in the retry queue.
 	var requeued []recordJSON
-	err = s.eachRecord(ctx, "requeue_records", recordsJSON(chosen), func(scan sqlrun.Scan) error {
+	err = s.eachRecord(ctx, "replay_stored_rows", recordsJSON(chosen), func(scan sqlrun.Scan) error {
 		var row recordJSON
 		var queue string
 		err := scan(&row.Seq, &queue)
@@ -202,7 +201,7 @@ func (s *sqlRetries) replay(ctx context.Context, seqs []int64) (consumers []stri
 		return consumers, err
 	}
 
-	if err := s.execRecords(ctx, "forget_records", requeued); err != nil {
+	if err := s.execRecords(ctx, "delete_failure_counts_of_stored", requeued); err != nil {
 		return consumers, err
 	}
 
@@ -369,7 +368,7 @@ func (s *sqlRetries) giveUp(
 	}
 
 	// A dead message has no inbox row. Delete those of the accepted messages, and those inserted for the check.
-	if err := s.execRecords(ctx, "unstage_records", recordsJSON(slices.Concat(accepted, inserted))); err != nil {
+	if err := s.execRecords(ctx, "delete_inbox_rows_of_stored", recordsJSON(slices.Concat(accepted, inserted))); err != nil {
 		return nil, nil, err
 	}
 
@@ -432,9 +431,10 @@ func (s *sqlRetries) insertInboxRows(
 		}
 	}
 
-	// begin_records skips a row that conflicts with an existing inbox row, and returns the IDs of the inserted rows.
+	// insert_inbox_rows_of_stored skips a row that conflicts with an existing inbox row, and returns the IDs of the
+	// inserted rows.
 	insertedIDs := identitySet{}
-	err = s.eachRecord(ctx, "begin_records", rows, func(scan sqlrun.Scan) error {
+	err = s.eachRecord(ctx, "insert_inbox_rows_of_stored", rows, func(scan sqlrun.Scan) error {
 		var key inbox.Key
 		err := scan(&key.Consumer, &key.MessageID)
 		insertedIDs.add(identities(key)...)
@@ -484,7 +484,7 @@ func (s *sqlRetries) buryRecords(ctx context.Context, records []*record, errorTe
 			continue
 		}
 
-		if err := s.execRecords(ctx, "bury_records", rows, errorText); err != nil {
+		if err := s.execRecords(ctx, "mark_stored_rows_dead", rows, errorText); err != nil {
 			return err
 		}
 
@@ -492,5 +492,5 @@ func (s *sqlRetries) buryRecords(ctx context.Context, records []*record, errorTe
 		size = 0
 	}
 
-	return s.execRecords(ctx, "forget_records", recordsJSON(records))
+	return s.execRecords(ctx, "delete_failure_counts_of_stored", recordsJSON(records))
 }

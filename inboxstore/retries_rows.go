@@ -132,7 +132,7 @@ func (s *sqlRetries) postponeAgain(
 	wait time.Duration,
 	escape escapeFunc,
 ) error {
-	return s.execFenced(ctx, "postpone_again",
+	return s.execFenced(ctx, "back_off_claimed",
 		claim.lease.Seq, claim.lease.Receipt, escape(failed.lastError.String), failed.attempts, wait.Microseconds())
 }
 

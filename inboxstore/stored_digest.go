@@ -28,7 +28,7 @@ func digestOfRow(id string, msg *message.Message, origin rowformat.Origin) int64
 func (s *storedTable) computeMissingDigest(ctx context.Context, seq int64) (int64, error) {
 	var queue, id, metadata string
 	var payload []byte
-	found, err := s.db.Row(ctx, "content_without_digest", []any{seq}, &queue, &id, &payload, &metadata)
+	found, err := s.db.Row(ctx, "read_content_without_digest", []any{seq}, &queue, &id, &payload, &metadata)
 	if err != nil {
 		return 0, err
 	}

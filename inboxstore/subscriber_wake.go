@@ -170,9 +170,9 @@ func (ls *listeners) wakeBlocked(ctx context.Context, l *retryListener) {
 func (ls *listeners) findKeyedRetries(ctx context.Context, consumer string) (found, due bool, err error) {
 	queue := rowformat.RetryQueue(consumer)
 
-	// first_keyed reads one row. It returns none only if the queue has no unclaimed row with an ordering key, and false
+	// has_due_keyed_row reads one row. It returns none only if the queue has no unclaimed row with an ordering key, and false
 	// only if no such row is due.
-	found, err = ls.db.RowInReadTx(ctx, "first_keyed", []any{queue}, &due)
+	found, err = ls.db.RowInReadTx(ctx, "has_due_keyed_row", []any{queue}, &due)
 	return found, due, err
 }
 
