@@ -29,24 +29,6 @@ var (
 		Detail:  "The inbox already has an event with this ID and a different body. This event is stored as a dead letter, and the webhook responds with 200.",
 		Remedy:  "Discard the dead letter if it is a duplicate, or else replay it by its row number. If the sender changes the bodies of resends, set an idempotency key in WebhookConfig.Describe.",
 	}
-	logSubscriptionOutcomesUnsaved = logline.Error{
-		Event:   "inbox_subscription_outcomes_unsaved",
-		Message: "Inbox subscription ended before everything was written back",
-		Detail:  "The subscription stopped before it saved the acks and nacks of some messages to the database. Those messages can be delivered again once their leases expire.",
-	}
-	logHandleTimeoutExceeded = logline.Error{
-		Event:   "handle_timeout_exceeded",
-		Message: "Stored message ran longer than HandleTimeout",
-		Detail:  "The handler may be hung. It occupies a worker, and keeps any transaction open, until it returns.",
-		Remedy:  "Give its remote calls the message's context and a timeout, or raise HandleTimeout. See docs/monitoring/runbook.md#a-handler-hangs.",
-	}
-	// Retries and replays need a handler for that topic on the subscriber from inboxstore.NewSubscriber.
-	logRetryTopicNotSubscribed = logline.Advisory{
-		Event:   "inbox_retry_topic_not_subscribed",
-		Message: "WARNING: a failed message waits in the inbox, but no inbox subscriber of this process has its topic",
-		Detail:  "A failed message was stored in the inbox, but this process cannot retry or replay it: its inbox subscribers for this consumer receive only other topics.",
-		Remedy:  "Subscribe the inbox subscriber to the topic on which the message arrived from the broker.",
-	}
 	logWebhookBodyConsumed = logline.Error{
 		Event:   "webhook_body_consumed",
 		Message: "Request body was read before the webhook",
@@ -71,3 +53,26 @@ var (
 		Remedy:  "Check the database.",
 	}
 )
+
+var (
+	logSubscriptionOutcomesUnsaved = logline.Error{
+		Event:   "inbox_subscription_outcomes_unsaved",
+		Message: "Inbox subscription ended before everything was written back",
+		Detail:  "The subscription stopped before it saved the acks and nacks of some messages to the database. Those messages can be delivered again once their leases expire.",
+	}
+
+	logHandleTimeoutExceeded = logline.Error{
+		Event:   "handle_timeout_exceeded",
+		Message: "Stored message ran longer than HandleTimeout",
+		Detail:  "The handler may be hung. It occupies a worker, and keeps any transaction open, until it returns.",
+		Remedy:  "Give its remote calls the message's context and a timeout, or raise HandleTimeout. See docs/monitoring/runbook.md#a-handler-hangs.",
+	}
+)
+
+// Retries and replays need a handler for that topic on the subscriber from inboxstore.NewSubscriber.
+var logRetryTopicNotSubscribed = logline.Advisory{
+	Event:   "inbox_retry_topic_not_subscribed",
+	Message: "WARNING: a failed message waits in the inbox, but no inbox subscriber of this process has its topic",
+	Detail:  "A failed message was stored in the inbox, but this process cannot retry or replay it: its inbox subscribers for this consumer receive only other topics.",
+	Remedy:  "Subscribe the inbox subscriber to the topic on which the message arrived from the broker.",
+}
