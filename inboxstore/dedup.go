@@ -30,7 +30,7 @@ type sqlDedup struct {
 	records             *storedTable
 	lockWait            time.Duration
 	lockWaitArg         any                    // lockWait as the argument of a statement
-	searchPath          atomic.Pointer[string] // the last search path that insertInboxRow read, or nil
+	searchPath          atomic.Pointer[string] // the last search path that insertOrRead read, or nil
 	formerNamesWithRows sync.Map               // consumer to former name, while rows with that name remain
 	allFormerNames      sync.Map               // consumer to former name, for dead hooks and intakes; never shrinks
 
@@ -90,7 +90,7 @@ func newSQLDedup(db *sqlrun.Runner, records *storedTable, lockWait time.Duration
 
 // States of an inbox row, as stored in inbox_messages.
 const (
-	inboxInserted  = "fresh" // not stored; insertInboxRow returns it for a new row
+	inboxInserted  = "fresh" // not stored; insertOrRead returns it for a new row
 	inboxProcessed = "p"
 	inboxAccepted  = "a" // accepted but not yet processed; the message is in inbox_stored
 	inboxLeased    = "l" // being handled outside a transaction
@@ -224,11 +224,6 @@ func isProcessedOrAccepted(state string) bool {
 	return state == inboxProcessed || state == inboxAccepted
 }
 
-// insertInboxRow returns the state and message ID of the row that insertOrRead returns.
-func (s *sqlDedup) insertInboxRow(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
-	row, err := s.insertOrRead(ctx, key)
-	return row.state, row.key.MessageID, err
-}
 
 // insertOrRead inserts the inbox row. It returns a row in the state inboxInserted, or the row that has prevented the
 // insert. The state is "" if that row has been deleted since.

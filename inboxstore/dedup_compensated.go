@@ -222,15 +222,15 @@ func (s *sqlDedup) findFormerHookRecord(ctx context.Context, key inbox.Key) (hoo
 		return hookRecord{}, nil
 	}
 
-	state, id, err := s.findFormer(ctx, key, rowformat.DeadHookConsumer(former.(string)))
+	row, err := s.findFormerRow(ctx, key, rowformat.DeadHookConsumer(former.(string)))
 	if err != nil {
 		return hookRecord{}, err
 	}
-	if state == "" {
+	if row.state == "" {
 		return hookRecord{}, nil
 	}
 
-	return hookRecord{consumer: former.(string), messageID: id}, nil
+	return hookRecord{consumer: former.(string), messageID: row.key.MessageID}, nil
 }
 
 // deliveredRetry returns the lease under which the retry queue delivers the message with the given key, or nil. Unlike

@@ -57,13 +57,13 @@ func hookKeyOf(key inbox.Key) inbox.Key {
 // readCompensated returns the compensated message that key duplicates, with its key and payload, or nil. It locks that
 // message's row in the transaction of ctx, which must have table scans disabled. claim is as for findDeadLetter.
 func (s *sqlDedup) readCompensated(ctx context.Context, key inbox.Key, claim *rowClaim) (*ident.Compensated, error) {
-	state, id, err := s.find(ctx, hookKeyOf(key))
+	holder, err := s.findRow(ctx, hookKeyOf(key))
 	if err != nil {
 		return nil, err
 	}
 
-	hook := hookRecord{consumer: key.Consumer, messageID: id}
-	if state == "" {
+	hook := hookRecord{consumer: key.Consumer, messageID: holder.key.MessageID}
+	if holder.state == "" {
 		hook, err = s.findFormerHookRecord(ctx, key)
 		if err != nil {
 			return nil, err

@@ -17,11 +17,11 @@ import (
 // key until the transaction ends. Bury uses it to skip the dead hook of a message that may be a duplicate.
 func (s *hookRecords) lockUnusedKey(ctx context.Context, key inbox.Key) error {
 	if former := s.dedup.formerName(key.Consumer); former != "" {
-		state, _, err := s.dedup.findFormer(ctx, key, former)
+		row, err := s.dedup.findFormerRow(ctx, key, former)
 		if err != nil {
 			return err
 		}
-		if isProcessedOrAccepted(state) {
+		if isProcessedOrAccepted(row.state) {
 			return delivery.ErrDuplicate
 		}
 	}
@@ -56,8 +56,8 @@ func (s *hookRecords) hookCommittedUnderFormerName(ctx context.Context, consumer
 	// findFormer reads the time of the rename under key.Consumer. That time is recorded under the consumer's name, not
 	// the hook's. It then searches the rows of the former name's hook.
 	key.Consumer = consumer
-	state, _, err := s.dedup.findFormer(ctx, key, rowformat.DeadHookConsumer(former))
-	return isProcessedOrAccepted(state), err
+	row, err := s.dedup.findFormerRow(ctx, key, rowformat.DeadHookConsumer(former))
+	return isProcessedOrAccepted(row.state), err
 }
 
 // requireDeadHookRow returns an error if the transaction of ctx has lost the hook's inbox row. Bury calls it after the

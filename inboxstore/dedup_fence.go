@@ -122,11 +122,11 @@ func (s *sqlDedup) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome
 	for i, c := range claims {
 		if !current[c.lease.Seq] {
 			// The lease is lost. The inbox row shows whether another delivery has processed the message.
-			state, _, err := s.find(ctx, keys[i])
+			row, err := s.findRow(ctx, keys[i])
 			if err != nil {
 				return outcomes, err
 			}
-			if state == inboxProcessed {
+			if row.state == inboxProcessed {
 				outcomes[i] = inbox.Duplicate
 			}
 

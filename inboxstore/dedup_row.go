@@ -61,11 +61,6 @@ func (s *sqlDedup) findRow(ctx context.Context, key inbox.Key) (inboxRow, error)
 	return columns.row(), err
 }
 
-// find returns the state and message ID of the row that findRow returns. The state is "" if there is none.
-func (s *sqlDedup) find(ctx context.Context, key inbox.Key) (state, firstID string, err error) {
-	row, err := s.findRow(ctx, key)
-	return row.state, row.key.MessageID, err
-}
 
 // peekRow is like findRow, but uses no transaction.
 func (s *sqlDedup) peekRow(ctx context.Context, key inbox.Key) (inboxRow, error) {

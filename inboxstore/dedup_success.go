@@ -143,19 +143,19 @@ func (s *sqlDedup) readSucceededLetters(ctx context.Context, key inbox.Key) (let
 
 // ensureHookRecord inserts a hook record with the ID of hookKey, unless one exists, and reports whether it did.
 func (s *hookRecords) ensureHookRecord(ctx context.Context, hookKey inbox.Key) (inserted bool, err error) {
-	state, holderID, err := s.dedup.insertInboxRow(ctx, hookKey)
+	row, err := s.dedup.insertOrRead(ctx, hookKey)
 	if err != nil {
 		return false, err
 	}
 
 	switch {
-	case state == "": // the conflicting record has just been deleted
+	case row.state == "": // the conflicting record has just been deleted
 		return false, inbox.ErrInFlight
-	case holderID != hookKey.MessageID: // a duplicate's record has the idempotency key, which is unique
+	case row.key.MessageID != hookKey.MessageID: // a duplicate's record has the idempotency key, which is unique
 		return s.ensureHookRecord(ctx, inbox.Key{Consumer: hookKey.Consumer, MessageID: hookKey.MessageID})
 	}
 
-	return state == inboxInserted, nil
+	return row.state == inboxInserted, nil
 }
 
 // markHookRecord writes outcome to an existing hook record. A record without a committed hook remains one, whatever
@@ -171,12 +171,12 @@ func (s *hookRecords) hasSucceeded(ctx context.Context, key inbox.Key) (bool, er
 	messages := []inbox.Key{key}
 
 	if key.IdempotencyKey != "" {
-		state, holderID, err := s.dedup.find(ctx, hookKeyOf(key))
+		row, err := s.dedup.findRow(ctx, hookKeyOf(key))
 		if err != nil {
 			return false, err
 		}
-		if state != "" {
-			messages = append(messages, inbox.Key{Consumer: key.Consumer, MessageID: holderID})
+		if row.state != "" {
+			messages = append(messages, inbox.Key{Consumer: key.Consumer, MessageID: row.key.MessageID})
 		}
 	}
 

@@ -69,14 +69,14 @@ func (s *sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) 
 		return true, nil
 	}
 
-	state, firstID, err := s.dedup.insertInboxRow(ctx, in.Key())
+	row, err := s.dedup.insertOrRead(ctx, in.Key())
 	if err != nil {
 		return false, err
 	}
 
-	// insertInboxRow returns this message's ID if it has inserted the row, and also if the message still had its row.
+	// insertOrRead returns this message's ID if it has inserted the row, and also if the message still had its row.
 	// Both count as success, because a retained row stays, and older versions of the library delete no intake's row.
-	if firstID != in.MessageID {
+	if row.key.MessageID != in.MessageID {
 		return false, nil
 	}
 
@@ -89,7 +89,7 @@ func (s *sqlIntakes) restoreInboxRow(ctx context.Context, in *rowformat.Intake) 
 	}
 
 	// The message stays dead, so it must not keep its ID and key in the intake.
-	if state == inboxInserted {
+	if row.state == inboxInserted {
 		err = s.dedup.deleteInboxRow(ctx, in.Consumer, in.MessageID)
 	}
 	return false, err

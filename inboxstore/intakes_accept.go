@@ -211,11 +211,11 @@ func (q intakeQueue) buildOrigin(ctx context.Context) (rowformat.Origin, error) 
 	}
 
 	if q.opts.DeadHookMayHaveRun && in.HasRow() {
-		state, _, err := q.dedup.find(ctx, in.HookKey())
+		row, err := q.dedup.findRow(ctx, in.HookKey())
 		if err != nil {
 			return rowformat.Origin{}, err
 		}
-		in.Hooked = isProcessedOrAccepted(state)
+		in.Hooked = isProcessedOrAccepted(row.state)
 
 		if !in.Hooked {
 			in.Hooked, err = q.hooks.hookCommittedUnderFormerName(ctx, in.Consumer, in.Key())
@@ -505,11 +505,11 @@ func (q intakeQueue) requireNotReturning(ctx context.Context, originalID string,
 	// If the original still has its inbox row in the intake, it is not leaving. That check is skipped if this delivery
 	// has the same ID in the same intake: it has inserted that row itself, so the original's was gone.
 	if !q.namesSameIntakeRow(from) {
-		state, _, err := q.dedup.find(ctx, inbox.Key{Consumer: from.Consumer, MessageID: from.MessageID})
+		row, err := q.dedup.findRow(ctx, inbox.Key{Consumer: from.Consumer, MessageID: from.MessageID})
 		if err != nil {
 			return wrap("accept", err)
 		}
-		if state != "" {
+		if row.state != "" {
 			return nil
 		}
 	}

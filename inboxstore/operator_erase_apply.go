@@ -175,26 +175,26 @@ func erasedKey(key inbox.Key, row *fact, tenant string) inbox.Key {
 // reserveErasedKey inserts an inbox row for key, one of the keys of the message in c. If another message has the
 // idempotency key, the row gets only the ID. It returns errRowsChanged if the message's own ID already has a row.
 func (r *eraser) reserveErasedKey(ctx context.Context, c *messageRows, key inbox.Key) error {
-	state, _, err := r.dedup.insertInboxRow(ctx, key)
+	row, err := r.dedup.insertOrRead(ctx, key)
 	if err != nil {
 		return err
 	}
 
-	if state != inboxInserted && key.IdempotencyKey != "" { // another message may have the idempotency key
+	if row.state != inboxInserted && key.IdempotencyKey != "" { // another message may have the idempotency key
 		key.IdempotencyKey = ""
-		state, _, err = r.dedup.insertInboxRow(ctx, key)
+		row, err = r.dedup.insertOrRead(ctx, key)
 		if err != nil {
 			return err
 		}
 	}
 
-	if state != inboxInserted && key.MessageID == c.id { // the inbox row was inserted since c was read
+	if row.state != inboxInserted && key.MessageID == c.id { // the inbox row was inserted since c was read
 		return errRowsChanged
 	}
 
 	// The new inbox row is already processed, so the update changes only its time. With that time, the row also counts
 	// for a renamed consumer; see inboxRowTime. markCanceled does the same for the row with the message's own ID.
-	if state == inboxInserted && key.MessageID != c.id {
+	if row.state == inboxInserted && key.MessageID != c.id {
 		withoutDigest := inbox.Key{Consumer: c.consumer, MessageID: key.MessageID}
 		if _, err := r.dedup.setProcessed(ctx, withoutDigest, inboxProcessed, c.inboxRowTime()); err != nil {
 			return err

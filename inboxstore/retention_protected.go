@@ -93,8 +93,8 @@ func (s *sqlRetention) restoreProtected(
 			continue
 		}
 
-		// insertInboxRow inserts a processed inbox row with the current time, so the row's retention starts again.
-		if _, _, err := s.dedup.insertInboxRow(ctx, key); err != nil {
+		// insertOrRead inserts a processed inbox row with the current time, so the row's retention starts again.
+		if _, err := s.dedup.insertOrRead(ctx, key); err != nil {
 			return err
 		}
 

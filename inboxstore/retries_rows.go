@@ -106,11 +106,11 @@ func (s *sqlRetries) deleteSuperseded(ctx context.Context, r *record) error {
 	}
 
 	if r.sparesCompensated {
-		state, _, err := s.dedup.find(ctx, hookKeyOf(r.confirmedKey()))
+		row, err := s.dedup.findRow(ctx, hookKeyOf(r.confirmedKey()))
 		if err != nil {
 			return err
 		}
-		if state != "" {
+		if row.state != "" {
 			return ident.ErrCompensated
 		}
 	}
