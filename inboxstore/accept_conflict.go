@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
@@ -18,35 +17,12 @@ import (
 // duplicate of a canceled message.
 type matchHandle = backend.Handle[knownid.Match]
 
-// envelopeKey returns the key under which consumer deduplicates e, without a digest.
-func envelopeKey(consumer string, e outboxstore.Envelope) inbox.Key {
-	return inbox.Key{Consumer: consumer, MessageID: e.Message.UUID, Tenant: e.Tenant, IdempotencyKey: e.IdempotencyKey}
-}
-
-// comparedKey is like [envelopeKey], but includes the digest.
-func comparedKey(consumer string, e outboxstore.Envelope) inbox.Key {
-	key := envelopeKey(consumer, e)
-	key.Digest = knownid.Digest(e.Message.UUID, e.Message.Payload, e.Message.Metadata)
-	return key
-}
-
-// asLater returns e as it is compared with the consumer's earlier messages.
-func asLater(consumer string, e outboxstore.Envelope) knownid.Later {
-	return knownid.Later{Key: comparedKey(consumer, e), Message: e.Message, Rules: backend.Of(e)}
-}
-
-// withMatch returns r, the result of a message that was not stored, with the outcome of its comparison.
-func withMatch(r outboxstore.Result, match knownid.Match) outboxstore.Result {
-	r.Conflict = match.FailsCall()
-	backend.Set(&r, match)
-	return r
-}
-
 // conflictError is an [outboxstore.ErrConflict] with its own text, because that error's text names the outbox.
 type conflictError struct{ text string }
 
 func (e conflictError) Error() string { return e.text }
-func (conflictError) Unwrap() error   { return outboxstore.ErrConflict }
+
+func (conflictError) Unwrap() error { return outboxstore.ErrConflict }
 
 // rejectConflicts returns an error that describes the first conflict among results, or nil if there is none. It
 // records the error as a refusal in the delivery of ctx: a wrong ID is a mistake in the program, for which no dead hook

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -40,7 +41,7 @@ func (disabledProtocol) Seen(_ context.Context, key inbox.Key, _ *delivery.First
 }
 
 func (disabledProtocol) TryBeginBatch(_ context.Context, keys []inbox.Key, _ delivery.BeginOptions) ([]inbox.Outcome, error) {
-	err := validateBatch(keys)
+	err := dedup.ValidateBatch(keys)
 	return make([]inbox.Outcome, len(keys)), err // the zero value is Fresh
 }
 
@@ -48,7 +49,10 @@ func (disabledProtocol) TryBeginShared(context.Context, []inbox.Key, *delivery.F
 	return nil, nil, errors.ErrUnsupported
 }
 
-func (disabledProtocol) LockWait() time.Duration       { return 0 }
-func (disabledProtocol) UnitOfWork() *uow.UnitOfWork   { return nil }
+func (disabledProtocol) LockWait() time.Duration { return 0 }
+
+func (disabledProtocol) UnitOfWork() *uow.UnitOfWork { return nil }
+
 func (disabledProtocol) Intakes() delivery.IntakeStore { return nil }
-func (disabledProtocol) Unwrapped() any                { return Disabled{} }
+
+func (disabledProtocol) Unwrapped() any { return Disabled{} }

@@ -4,17 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
 	"go.opentelemetry.io/otel/metric"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
-	"github.com/watermill-inbox/watermill-inbox/internal/queue"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // SubscriberConfig configures a [Subscriber]. The zero value uses all defaults.
@@ -137,49 +132,4 @@ func (c SubscriberConfig) validate() error {
 	}
 
 	return errors.Join(errs...)
-}
-
-// engineConfig returns the settings of the engine that delivers the named queue. gate is nil unless the consumer is
-// throttled. The caller adds the source, the destination and their telemetry.
-func engineConfig(c broker.InboxSettings, name string, gate storage.Gate) queue.Config {
-	cfg := queue.Config{
-		Owner:      queue.NewOwner(),
-		Batch:      c.Batch,
-		BatchBytes: cmp.Or(c.BatchBytes, queue.DefaultBatchBytes),
-		PerKey:     min(queue.DefaultPerKey, c.Batch),
-
-		// With two batches, the engine can claim one while it delivers the other. It claims at half a batch and writes
-		// at an eighth, because shared transactions shrink when messages run short. Frequent writes cost little:
-		// handlers usually store the results in their own transactions, so most writes need no statement.
-		Refill: queue.Refill{MaxLeased: 2 * c.Batch, MinClaimRows: (c.Batch + 1) / 2, MinWriteRows: (c.Batch + 7) / 8},
-
-		Workers:      c.Workers,
-		Poll:         c.Poll,
-		Lease:        c.Lease,
-		Timeout:      c.HandleTimeout,
-		DrainTimeout: c.CloseTimeout,
-		MaxBackoff:   queue.MaxDatabaseBackoff,
-	}
-
-	// The retry queue is polled less often, because a timer wakes it for each retry that this process schedules. Most
-	// retries have no time limit, so their leases are renewed for as long as they run.
-	if rowformat.IsRetryQueue(name) {
-		cfg.Poll = 3 * c.Poll
-		cfg.Timeout = math.MaxInt64
-	}
-
-	// A gate counts every leased row as running, so a row that waited for a worker would use up the concurrency limit.
-	// The engine therefore does not claim ahead of its workers, and writes each result without waiting for others.
-	if gate != nil {
-		cfg.Gate = gate
-		cfg.Refill = queue.Refill{MaxLeased: c.Workers, MinClaimRows: 1, MinWriteRows: 1}
-	}
-
-	return cfg
-}
-
-// nackPolicy returns the backoff of a nacked message. The limit is so high that the engine does not mark the message as
-// dead. The middleware around the handler counts the attempts and makes that decision.
-func nackPolicy(c broker.InboxSettings) queue.RetryPolicy {
-	return queue.RetryPolicy{MinDelay: c.MinRetry, MaxDelay: c.MaxRetry, MaxRejections: 1_000_000}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/webhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
@@ -164,4 +165,24 @@ func (c *WebhookConfig) checkMaxBodyFits(store *Store) error {
 	return fmt.Errorf("inboxstore: WebhookConfig.MaxBody is %d, but the store's MaxPayload is %d, so larger events could not be stored; "+
 		"pass inboxstore.MaxPayload(%[1]d) to inboxstore.New, or lower MaxBody",
 		c.MaxBody, store.maxPayload)
+}
+
+// settings returns c in the form that package webhook takes.
+func (c WebhookConfig) settings() webhook.Config {
+	settings := webhook.Config{
+		Consumers:     c.Consumers,
+		IDHeader:      c.IDHeader,
+		ID:            c.ID,
+		Verify:        c.Verify,
+		Split:         c.Split,
+		Respond:       c.Respond,
+		MaxBody:       c.MaxBody,
+		RetryAfter:    c.RetryAfter,
+		RefuseChanged: c.RefuseChanged,
+		Logger:        c.Logger,
+	}
+	if c.Describe != nil {
+		settings.Describe = func(r *http.Request, e *webhook.Envelope) { c.Describe(r, (*Envelope)(e)) }
+	}
+	return settings
 }

@@ -1,0 +1,45 @@
+package operator
+
+import (
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/facts"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/record"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/retries"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/wakeup"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
+)
+
+// Operator lists, finds and changes dead and retrying messages.
+type Operator struct {
+	db        *sqlrun.Runner
+	records   *record.Table
+	dedup     *dedup.Table
+	facts     *facts.Reader
+	listeners *wakeup.Listeners
+	retries   *retries.Transitions
+	states    *msgstate.Reader // tells Find why a message is not running
+}
+
+// Parts are the components on which a [Operator] builds.
+type Parts struct {
+	Records   *record.Table
+	Dedup     *dedup.Table
+	Facts     *facts.Reader
+	Listeners *wakeup.Listeners
+	Retries   *retries.Transitions
+}
+
+// New returns the operator whose statements db runs.
+func New(db *sqlrun.Runner, parts Parts) *Operator {
+	return &Operator{
+		db:        db,
+		records:   parts.Records,
+		dedup:     parts.Dedup,
+		facts:     parts.Facts,
+		listeners: parts.Listeners,
+		retries:   parts.Retries,
+		states:    msgstate.NewReader(db.Work(), storage.Inbox),
+	}
+}
