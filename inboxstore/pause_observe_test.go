@@ -7,10 +7,12 @@ import (
 	"go.opentelemetry.io/otel/sdk/metric/metricdata"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
 func TestF1_GaugeShowsPausedConsumers(t *testing.T) {
-	store := newStore(t)
+	store := inboxstore.New(testdb.New(t).Work)
 	for _, name := range []string{"billing", "without-inbox"} {
 		_, err := store.Pause(t.Context(), inbox.Pause{Name: name})
 		require.NoError(t, err)

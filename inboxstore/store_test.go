@@ -20,7 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -43,9 +42,6 @@ func openMigrated(t *testing.T) *sql.DB {
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.SQLite))
 	return db
 }
-
-// newStore returns a store on a new database.
-func newStore(t *testing.T) *inboxstore.Store { return inboxstore.New(testdb.New(t).Work) }
 
 var key = inbox.Key{Consumer: "c", MessageID: "m"}
 
