@@ -57,16 +57,3 @@
 // is written in the handler's transaction, so it commits or rolls back together with the handler's
 // writes.
 package inboxstore
-
-// Where to start reading, for contributors:
-//
-//   - store.go builds the components of a Store. A file's name begins with its component.
-//   - protocol.go has the types through which the router and the middlewares reach its unexported operations.
-//   - dedup.go inserts the inbox row of a delivery, and dedup_fence.go completes an accepted message.
-//   - retries.go has the table of a message's states, and stores failures.
-//   - subscriber.go and subscriber_delivery.go deliver stored messages.
-//   - accept.go and queue.go store messages for later delivery.
-//   - ordering.go, retention.go and operator.go begin the remaining components.
-//
-// The components share three views of a message: a record (record.go) is one row of inbox_stored, facts
-// (facts.go) are its rows in all tables, and a rowClaim (subscriber_lease.go) is a delivery's lease on its row.

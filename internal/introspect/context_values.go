@@ -14,6 +14,7 @@ import (
 var dispensablePaths = []string{
 	"github.com/ThreeDotsLabs/watermill",
 	ModulePath + "/internal",
+	ModulePath + "/inboxstore/internal",
 	ModulePath + "/router/internal",
 	ModulePath + "/router/rabbitmq",
 	"os/signal", // signal.NotifyContext has its own type, but only cancels

@@ -17,11 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-// This file inserts and finishes accepted messages. Each has a row in inbox_stored, with its content
-// and lease, and an inbox row, which deduplicates it. Package sqlqueue knows only the former, so the types
-// here add the steps that keep the two in agreement. They also record the start of a delivery, after which Cancel
-// and Reschedule are too late.
-
 // Queue stores accepted messages.
 type Queue struct {
 	db        *sqlrun.Runner

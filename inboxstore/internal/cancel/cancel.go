@@ -25,10 +25,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file implements Cancel and Reschedule. Both change only a message whose delivery has not started. A canceled
-// message has a canceled stored row, and a processed inbox row, so that its duplicates are skipped. The queued rows of
-// a message are its rows in the consumer's main queue and retry queue.
-
 // Canceler cancels and reschedules stored messages.
 type Canceler struct {
 	db        *sqlrun.Runner
@@ -283,10 +279,10 @@ func (s *Canceler) cancelPending(ctx context.Context, c *facts.Message) error {
 	// row would lock a gap at Repeatable Read on MySQL and MariaDB.
 	if c.Failure != nil {
 		// An earlier release has stored successes in the failure count.
-		if err := s.requireNoSuccess(ctx, inbox.Key{Consumer: c.Consumer, MessageID: c.Id}); err != nil {
+		if err := s.requireNoSuccess(ctx, inbox.Key{Consumer: c.Consumer, MessageID: c.ID}); err != nil {
 			return err
 		}
-		if err := s.failures.DeleteCount(ctx, c.Consumer, c.Id); err != nil {
+		if err := s.failures.DeleteCount(ctx, c.Consumer, c.ID); err != nil {
 			return err
 		}
 	}
@@ -298,12 +294,12 @@ func (s *Canceler) cancelPending(ctx context.Context, c *facts.Message) error {
 	if c.Failure == nil {
 		// The message may have failed after c was read, and then has a count. Deleting that count now would lock it
 		// after the queued rows, in the wrong order, so start again.
-		rows, err := s.facts.Read(ctx, c.Id)
+		rows, err := s.facts.Read(ctx, c.ID)
 		if err != nil {
 			return err
 		}
 		var noRenames facts.Renames
-		if rows.OfConsumer(c.Consumer, c.Id, noRenames).Failure != nil {
+		if rows.OfConsumer(c.Consumer, c.ID, noRenames).Failure != nil {
 			return ErrRowsChanged
 		}
 	}
@@ -321,7 +317,7 @@ func (s *Canceler) cancelPending(ctx context.Context, c *facts.Message) error {
 	if c.InboxRow == nil {
 		// A message in the retry queue has no inbox row, so its broker may be delivering it again. Inserting the
 		// inbox rows detects such a delivery, and makes later ones duplicates.
-		reserveKey := func(key inbox.Key) error { return s.reserveKey(ctx, c.Id, key) }
+		reserveKey := func(key inbox.Key) error { return s.reserveKey(ctx, c.ID, key) }
 		if err := reserveAllKeys(c, row, reserveKey); err != nil {
 			return err
 		}
@@ -330,7 +326,7 @@ func (s *Canceler) cancelPending(ctx context.Context, c *facts.Message) error {
 	// A run stores its success before it releases the message, so the locks make this check final.
 	key := inbox.Key{
 		Consumer:       c.Consumer,
-		MessageID:      ident.MessageIDOfRow(c.Id, row.Origin),
+		MessageID:      ident.MessageIDOfRow(c.ID, row.Origin),
 		Tenant:         row.Tenant,
 		IdempotencyKey: row.IdempotencyKey,
 	}
@@ -430,7 +426,7 @@ func (s *Canceler) MarkCanceled(ctx context.Context, c *facts.Message, seq, dige
 	}
 
 	// The inbox row of a canceled message says that it is processed, so that redeliveries are skipped.
-	key := inbox.Key{Consumer: c.Consumer, MessageID: c.Id, Digest: digest}
+	key := inbox.Key{Consumer: c.Consumer, MessageID: c.ID, Digest: digest}
 	updated, err := s.dedup.SetProcessed(ctx, key, from, c.InboxRowTime())
 	if err != nil {
 		return err
@@ -483,7 +479,7 @@ func (s *Canceler) deleteOtherQueuedRows(ctx context.Context, c *facts.Message, 
 			// the queue (see superseded in dialect/mysql/dead.sql), and discard_dead deletes such a row by its number.
 			_, err = s.records.DeleteDead(ctx, other.Seq)
 		} else {
-			_, err = s.records.DeleteInQueue(ctx, other.Queue, c.Id)
+			_, err = s.records.DeleteInQueue(ctx, other.Queue, c.ID)
 		}
 		if err != nil {
 			return err

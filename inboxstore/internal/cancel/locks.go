@@ -116,12 +116,12 @@ func (s *Canceler) LockAndRecheck(ctx context.Context, c *facts.Message, rows []
 			return ErrRowsChanged
 		}
 
-		msg, origin := rowformat.Parse(row.Queue, c.Id, nil, metadata)
+		msg, origin := rowformat.Parse(row.Queue, c.ID, nil, metadata)
 		row.Origin = origin
-		row.Uuid = msg.UUID
+		row.UUID = msg.UUID
 	}
 
-	reread, err := s.facts.Read(ctx, c.Id)
+	reread, err := s.facts.Read(ctx, c.ID)
 	if err != nil {
 		return err
 	}

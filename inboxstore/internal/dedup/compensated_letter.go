@@ -18,7 +18,7 @@ import (
 // This file reads the dead letter of a compensated message: one whose dead hook has committed, and whose dead letter
 // still exists. The functions that take a hook's record run only if that record exists, which is rare.
 
-// FindCompensated implements [inboxstore.protocol.FindCompensated].
+// FindCompensated implements storeapi.Lookups.FindCompensated.
 func (s *Table) FindCompensated(ctx context.Context, key inbox.Key) (dead *ident.Compensated, err error) {
 	if _, hasFormerHooks := s.formerNamesWithHooks.Load(key.Consumer); !hasFormerHooks {
 		// Accept has already skipped a duplicate by ID.

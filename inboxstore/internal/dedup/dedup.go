@@ -19,12 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// This file deduplicates deliveries in a SQL database. The handler's transaction first inserts an inbox row, which
-// is unique by message ID and by idempotency key. If the insert succeeds, the message is new, and the commit
-// records it as processed. If it conflicts, the state of the existing row decides the outcome. A message that
-// Accept stored already has its row, and is fenced instead: updated to processed if the delivery's lease is still
-// current.
-
 // Table owns the inbox rows, which are the deduplication records.
 type Table struct {
 	db                  *sqlrun.Runner
@@ -45,7 +39,7 @@ type statements struct {
 	find  statementVariants // reads an inbox row by message ID or idempotency key
 
 	// findHookRecords finds a compensated message, with the arguments and columns of find_inbox_rows; see
-	// dedup_compensated.go.
+	// compensated.go.
 	findHookRecords string
 
 	// Only SQLite has these. Elsewhere they are [sqlrun.NoStatement], which does nothing and returns no row.
@@ -270,7 +264,7 @@ func (s *Table) IsUnprocessed(ctx context.Context, key inbox.Key) (bool, error) 
 	return row.State != Processed || record.Conflicts(row.Key, key), nil
 }
 
-// Seen implements [inboxstore.protocol.Seen].
+// Seen implements storeapi.Dedup.Seen.
 func (s *Table) Seen(ctx context.Context, key inbox.Key, firsts *delivery.Firsts) (bool, error) {
 	row, err := s.peekRow(ctx, key)
 	if s.db.Work().Class(err) == dialect.Retryable { // the statement was prepared before a migration or a failover

@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/inboxtx"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
-	"github.com/watermill-inbox/watermill-inbox/internal/queue"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -95,7 +95,7 @@ func (s *Table) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, e
 	fenced := make([]bool, len(keys))
 
 	claims := make([]*rowclaim.Claim, len(keys))
-	leases := make([]queue.Lease, len(keys))
+	leases := make([]storage.Lease, len(keys))
 	for i, key := range keys {
 		c := rowclaim.Accepted(s.db.Work(), key) // not nil, because fence receives only the keys of accepted messages
 		claims[i] = c
@@ -152,7 +152,7 @@ func (s *Table) fence(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, e
 // Like the insert of an inbox row, it also keeps the library's tables reachable if the handler changes search_path.
 func (s *Table) MarkProcessedIfLeased(
 	ctx context.Context,
-	leases []queue.Lease,
+	leases []storage.Lease,
 ) (seqs map[int64]bool, err error) {
 	statement, args := s.fenceStatement(leases)
 	seqs = make(map[int64]bool, len(leases))
@@ -240,7 +240,7 @@ func (r *fencedRow) parse() (seq int64, err error) {
 
 // fenceStatement returns the name and arguments of the statement that marks the leased messages as
 // processed.
-func (s *Table) fenceStatement(leases []queue.Lease) (statement string, args []any) {
+func (s *Table) fenceStatement(leases []storage.Lease) (statement string, args []any) {
 	if len(leases) == 1 && s.sql.hasFenceOne {
 		return "mark_processed_one", []any{leases[0].Seq, leases[0].Receipt}
 	}

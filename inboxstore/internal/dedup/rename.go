@@ -53,7 +53,7 @@ func (s *Table) LinkFormerName(ctx context.Context, consumer, former string) (ro
 	return rowsMayRemain, nil
 }
 
-// SeenFormerly implements [inboxstore.protocol.SeenFormerly]. It tries a query without a transaction first. It repeats the lookup
+// SeenFormerly implements storeapi.Renames.SeenFormerly. It tries a query without a transaction first. It repeats the lookup
 // in a transaction if that query is unsupported or must be retried.
 func (s *Table) SeenFormerly(ctx context.Context, key inbox.Key, former string, firsts *delivery.Firsts) (bool, error) {
 	var columns inboxRowColumns

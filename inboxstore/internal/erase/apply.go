@@ -25,13 +25,13 @@ func (r *call) applyErasure(ctx context.Context, e inbox.Erasure, c *facts.Messa
 	if plan.locksFailureCount() {
 		// Delete the message's failure count. A handler that fails during the erasure must not store a new error text,
 		// which may contain the erased data. That write waits for this transaction, and sees the erasure.
-		if err := r.failures.LockAndDeleteFailureCount(ctx, c.Consumer, c.Id); err != nil {
+		if err := r.failures.LockAndDeleteFailureCount(ctx, c.Consumer, c.ID); err != nil {
 			return err
 		}
 	}
 
 	// A different message with the ID must not become a "reused-" row that the erasure misses.
-	if err := r.failures.LockConflictsOf(ctx, c.Consumer, c.Id); err != nil {
+	if err := r.failures.LockConflictsOf(ctx, c.Consumer, c.ID); err != nil {
 		return err
 	}
 
@@ -78,7 +78,7 @@ func (r *call) applyErasure(ctx context.Context, e inbox.Erasure, c *facts.Messa
 	}
 
 	// Delete the message's history of attempts. If e names a tenant, the entries of other tenants remain.
-	_, err = r.db.Exec(ctx, "delete_attempts", c.Consumer, c.Id, e.Tenant)
+	_, err = r.db.Exec(ctx, "delete_attempts", c.Consumer, c.ID, e.Tenant)
 	return err
 }
 
@@ -192,13 +192,13 @@ func (r *call) reserveErasedKey(ctx context.Context, c *facts.Message, key inbox
 		}
 	}
 
-	if row.State != dedup.Inserted && key.MessageID == c.Id { // the inbox row was inserted since c was read
+	if row.State != dedup.Inserted && key.MessageID == c.ID { // the inbox row was inserted since c was read
 		return cancel.ErrRowsChanged
 	}
 
 	// The new inbox row is already processed, so the update changes only its time. With that time, the row also counts
 	// for a renamed consumer; see InboxRowTime. MarkCanceled does the same for the row with the message's own ID.
-	if row.State == dedup.Inserted && key.MessageID != c.Id {
+	if row.State == dedup.Inserted && key.MessageID != c.ID {
 		withoutDigest := inbox.Key{Consumer: c.Consumer, MessageID: key.MessageID}
 		if _, err := r.dedup.SetProcessed(ctx, withoutDigest, dedup.Processed, c.InboxRowTime()); err != nil {
 			return err
@@ -215,7 +215,7 @@ func (r *call) reserveErasedKey(ctx context.Context, c *facts.Message, key inbox
 //
 // cancelErased turns it into a canceled row in the same transaction, so it is never visible as dead.
 func (r *call) insertEmpty(ctx context.Context, c *facts.Message, tenant string) (seq int64, err error) {
-	empty := inbox.Key{Consumer: c.Consumer, MessageID: c.Id, Tenant: tenant}
+	empty := inbox.Key{Consumer: c.Consumer, MessageID: c.ID, Tenant: tenant}
 	topic := ""
 	if c.Failure != nil {
 		topic = c.Failure.Topic

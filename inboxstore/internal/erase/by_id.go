@@ -58,7 +58,7 @@ func (r *call) eraseByID(ctx context.Context) error {
 
 	var own []facts.Ref
 	for _, consumer := range consumers {
-		own = append(own, facts.Ref{Consumer: consumer, Id: id})
+		own = append(own, facts.Ref{Consumer: consumer, ID: id})
 	}
 	if err := r.eraseEach(ctx, own); err != nil {
 		return err
@@ -114,7 +114,7 @@ func (r *call) eraseDigestRows(ctx context.Context) error {
 			}
 
 			for _, id := range ids {
-				found = append(found, facts.Ref{Consumer: consumer, Id: id})
+				found = append(found, facts.Ref{Consumer: consumer, ID: id})
 			}
 		}
 
@@ -125,7 +125,7 @@ func (r *call) eraseDigestRows(ctx context.Context) error {
 	}
 
 	for _, m := range found {
-		r.hasDigestRow[facts.Ref{Consumer: m.Consumer, Id: r.erasure.MessageID}] = true
+		r.hasDigestRow[facts.Ref{Consumer: m.Consumer, ID: r.erasure.MessageID}] = true
 	}
 
 	return r.eraseEach(ctx, found)

@@ -61,9 +61,9 @@ func prepareCaller(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasure) e
 	}
 
 	for _, key := range c.Keys() {
-		m := facts.Ref{Consumer: key.Consumer, Id: key.MessageID}
+		m := facts.Ref{Consumer: key.Consumer, ID: key.MessageID}
 		coversConsumer := e.Consumer == "" || e.Consumer == m.Consumer
-		if coversConsumer && coversID(e, m.Id) && !slices.Contains(c.messages, m) {
+		if coversConsumer && coversID(e, m.ID) && !slices.Contains(c.messages, m) {
 			c.messages = append(c.messages, m)
 		}
 	}
@@ -90,7 +90,7 @@ func (c eraseCaller) yieldsTo(m facts.Ref) bool {
 
 	// precedes reports whether one of the caller's messages sorts before m.
 	precedes := func(own facts.Ref) bool {
-		return cmp.Or(cmp.Compare(own.Id, m.Id), cmp.Compare(own.Consumer, m.Consumer)) < 0
+		return cmp.Or(cmp.Compare(own.ID, m.ID), cmp.Compare(own.Consumer, m.Consumer)) < 0
 	}
 	return !slices.ContainsFunc(c.messages, precedes)
 }

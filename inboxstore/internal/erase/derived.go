@@ -29,10 +29,10 @@ type derivedMessage struct {
 // originalID is "" if it is unknown.
 //
 // The message may be running. Unlike an "ID#DIGEST" row, it needs no row to keep its handler's error from being stored;
-// see requireUnerased.
+// see requireUnerased in package failures.
 func (r *call) noteIfReused(m facts.Ref, originalID string) {
 	isMessage := !rowformat.IsDeadHookConsumer(m.Consumer)
-	if rowformat.IsReused(m.Id) && isMessage && r.isInConsumerAndNotCaller(m) {
+	if rowformat.IsReused(m.ID) && isMessage && r.isInConsumerAndNotCaller(m) {
 		r.derived[m] = cmp.Or(r.derived[m], originalID)
 	}
 }
@@ -48,20 +48,20 @@ func originalIDOfDeletable(e inbox.Erasure, c *facts.Message) string {
 		return ""
 	}
 
-	isSelectedByOriginalID := e.MessageID != "" && e.MessageID != c.Id
-	if rowformat.IsReused(c.Id) && isSelectedByOriginalID {
+	isSelectedByOriginalID := e.MessageID != "" && e.MessageID != c.ID
+	if rowformat.IsReused(c.ID) && isSelectedByOriginalID {
 		return e.MessageID
 	}
 
 	for _, row := range c.Stored {
-		if ident.IsReusedOf(c.Id, row.Uuid) {
-			return row.Uuid
+		if ident.IsReusedOf(c.ID, row.UUID) {
+			return row.UUID
 		}
 
 		// A message whose ID a middleware has changed has no digest. Its resend gets this row again, without a look at
 		// the delivered ID.
 		id := row.Origin.DeliveredID
-		isCopy := row.Origin.GeneratedID && id != c.Id && id == ident.MessageIDOfRow(c.Id, row.Origin)
+		isCopy := row.Origin.GeneratedID && id != c.ID && id == ident.MessageIDOfRow(c.ID, row.Origin)
 		if isCopy && row.Digest != 0 {
 			return id
 		}
@@ -87,7 +87,7 @@ func isRedundantAfterErasure(c *facts.Message, original *facts.Message) bool {
 	// Without any row, the original ID causes no conflict, so no resend would get the "reused-" ID.
 	isUnerasedFormerRow := func(f facts.Row) bool { return f.Digest != 0 && original.Renames.IsRowOfFormerName(c.Consumer, f) }
 	hasRow := original.InboxRow != nil || slices.ContainsFunc(original.AllConsumers, isUnerasedFormerRow)
-	return rowformat.IsReused(c.Id) && !hasRow
+	return rowformat.IsReused(c.ID) && !hasRow
 }
 
 // deleteDerived deletes the rows of the derived messages that have become redundant, each in a separate transaction. It
@@ -124,7 +124,7 @@ func (r *call) findOriginalIDs(ctx context.Context) error {
 	byRange := map[string][]facts.Ref{}
 	for m, originalID := range r.derived {
 		if originalID == "" {
-			from := ident.RangeOfReused(m.Id)
+			from := ident.RangeOfReused(m.ID)
 			byRange[from] = append(byRange[from], m)
 		}
 	}
@@ -134,9 +134,9 @@ func (r *call) findOriginalIDs(ctx context.Context) error {
 
 	return r.scanInboxRows(ctx, func(page []scannedInboxRow) error {
 		for _, row := range page {
-			from, _ := ident.ReusedRange(row.Id)
+			from, _ := ident.ReusedRange(row.ID)
 			for _, m := range byRange[from] {
-				r.derived[m] = row.Id
+				r.derived[m] = row.ID
 			}
 		}
 		return nil
@@ -144,7 +144,7 @@ func (r *call) findOriginalIDs(ctx context.Context) error {
 }
 
 func (r *call) deleteIfRedundant(ctx context.Context, m derivedMessage) error {
-	c, err := r.facts.ReadMessage(ctx, m.Consumer, m.Id)
+	c, err := r.facts.ReadMessage(ctx, m.Consumer, m.ID)
 	if err != nil {
 		return err
 	}
@@ -158,7 +158,7 @@ func (r *call) deleteIfRedundant(ctx context.Context, m derivedMessage) error {
 	}
 
 	for _, row := range c.Stored {
-		if _, err := r.records.DeleteInQueue(ctx, row.Queue, m.Id); err != nil {
+		if _, err := r.records.DeleteInQueue(ctx, row.Queue, m.ID); err != nil {
 			return err
 		}
 	}
@@ -168,7 +168,7 @@ func (r *call) deleteIfRedundant(ctx context.Context, m derivedMessage) error {
 		if f.Table != facts.TableInbox || !isOwn || f.IdempotencyKey != "" {
 			continue
 		}
-		if err := r.dedup.Delete(ctx, f.Consumer, m.Id); err != nil {
+		if err := r.dedup.Delete(ctx, f.Consumer, m.ID); err != nil {
 			return err
 		}
 	}
@@ -191,7 +191,7 @@ func (r *call) findReplayed(ctx context.Context) (found []facts.Ref, err error) 
 	}
 
 	scanRow := func(scan sqlrun.Scan) (m facts.Ref, err error) {
-		err = scan(&m.Consumer, &m.Id, new(*string), new(bool))
+		err = scan(&m.Consumer, &m.ID, new(*string), new(bool))
 		return m, err
 	}
 
@@ -203,14 +203,14 @@ func (r *call) findReplayed(ctx context.Context) (found []facts.Ref, err error) 
 				return nil, err
 			}
 
-			page = slices.DeleteFunc(page, func(m facts.Ref) bool { return m.Consumer != consumer || m.Id >= to })
+			page = slices.DeleteFunc(page, func(m facts.Ref) bool { return m.Consumer != consumer || m.ID >= to })
 			found = append(found, page...)
 			if len(page) < pageSize {
 				break
 			}
-			after = page[len(page)-1].Id
+			after = page[len(page)-1].ID
 		}
 	}
 
-	return slices.DeleteFunc(found, func(m facts.Ref) bool { return !rowformat.IsReused(m.Id) }), nil
+	return slices.DeleteFunc(found, func(m facts.Ref) bool { return !rowformat.IsReused(m.ID) }), nil
 }

@@ -28,18 +28,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file finds the messages that an erasure selects: by ID, or by scanning the tables for a tenant. eraseMessage
-// then erases each in a short transaction, with the plan from operator_erase_plan.go, unless operator_erase_page.go can
-// erase it together with others. These terms are used:
-//   - The caller is the handler or dead hook that has called Erase, if any. Its own messages are erased last.
-//   - A stripped row has no content, and only records the erasure, so that ForgetProcessed keeps the inbox row.
-//   - A source is one of the tenant's outbox messages, when the outbox is erased together with the inbox. A broker
-//     does not transmit the tenant, so the inbox's copy of a source must be recognized by its ID and payload. A
-//     message that may be such a copy, without proof, is not erased but reported as unverified.
-//   - A "reused-" row holds a different payload that arrived with the ID of another message.
-//   - An "ID#DIGEST" row holds a message under its ID plus a digest, because sharing a row could lose a message.
-//     eraseDigestRows and digestIDPattern concern these rows, not the copies of sources.
-
 // Eraser erases messages.
 type Eraser struct {
 	db        *sqlrun.Runner
@@ -305,7 +293,7 @@ func (r *call) countAttempts(ctx context.Context, id string) (map[string]map[str
 func (r *call) eraseEach(ctx context.Context, found []facts.Ref) error {
 	var selected []facts.Ref
 	for _, m := range found {
-		isMarker := m.Id == rowformat.RenameMarker || m.Id == rowformat.SplitMarker // these rows are not messages
+		isMarker := m.ID == rowformat.RenameMarker || m.ID == rowformat.SplitMarker // these rows are not messages
 		if r.visited[m] || isMarker || !r.isInConsumerAndNotCaller(m) {
 			continue
 		}
@@ -318,7 +306,7 @@ func (r *call) eraseEach(ctx context.Context, found []facts.Ref) error {
 		// LoadShared queries the outbox for whether other messages share the ID, and does nothing if m has no source. It
 		// must precede the page's transactions, inside which the query could need a second connection.
 		for _, m := range page {
-			if err := r.sourceOf(m.Id).LoadShared(ctx); err != nil {
+			if err := r.sourceOf(m.ID).LoadShared(ctx); err != nil {
 				return err
 			}
 		}
@@ -397,7 +385,7 @@ func (r *call) addToResult(m facts.Ref, plan erasePlan) {
 	}
 
 	if plan.unverified {
-		r.unverified = append(r.unverified, erasure.Message{Consumer: m.Consumer, MessageID: m.Id})
+		r.unverified = append(r.unverified, erasure.Message{Consumer: m.Consumer, MessageID: m.ID})
 	}
 	if plan.originalID != "" {
 		r.derived[m] = plan.originalID
@@ -412,7 +400,7 @@ func (r *call) addToResult(m facts.Ref, plan erasePlan) {
 	}
 
 	if isSpared && plan.isCopy {
-		r.sourceOf(m.Id).Retain()
+		r.sourceOf(m.ID).Retain()
 	}
 	if isSpared || plan.unattributed {
 		r.spareDeliveredID(m)
@@ -428,20 +416,20 @@ func (r *call) spareDeliveredID(m facts.Ref) {
 	}
 
 	r.neededBySpared[delivered] = true
-	r.neededBySpared[facts.Ref{Consumer: rowformat.DeadHookConsumer(m.Consumer), Id: delivered.Id}] = true
+	r.neededBySpared[facts.Ref{Consumer: rowformat.DeadHookConsumer(m.Consumer), ID: delivered.ID}] = true
 }
 
 // deliveredRef returns m under its delivered ID, and reports whether its own ID has the form "ID#DIGEST".
 func deliveredRef(m facts.Ref) (facts.Ref, bool) {
-	if !strings.Contains(m.Id, "#") { // a scan asks for every row, and the pattern is much slower
+	if !strings.Contains(m.ID, "#") { // a scan asks for every row, and the pattern is much slower
 		return facts.Ref{}, false
 	}
 
-	match := digestIDPattern.FindStringSubmatch(m.Id)
+	match := digestIDPattern.FindStringSubmatch(m.ID)
 	if match == nil {
 		return facts.Ref{}, false
 	}
-	return facts.Ref{Consumer: m.Consumer, Id: match[1]}, true
+	return facts.Ref{Consumer: m.Consumer, ID: match[1]}, true
 }
 
 // eraseMessage erases one consumer's rows of one message, in the transaction of ctx or in a new one.
@@ -457,12 +445,12 @@ func (r *call) eraseMessage(
 	err = cancel.RetryIfRowsChanged(func() error {
 		return r.db.Do(ctx, func(ctx context.Context) error {
 			plan = erasePlan{}
-			rows, err := r.facts.ReadMessage(ctx, m.Consumer, m.Id)
+			rows, err := r.facts.ReadMessage(ctx, m.Consumer, m.ID)
 			if err != nil {
 				return err
 			}
 
-			attempts, err := r.countAttempts(ctx, m.Id)
+			attempts, err := r.countAttempts(ctx, m.ID)
 			if err != nil {
 				return err
 			}

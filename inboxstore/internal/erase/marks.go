@@ -82,7 +82,7 @@ func (m *inboxRowMarks) addTenantlessCopies(e inbox.Erasure, c *facts.Message) {
 		// A stored row can hold a different message, which only the digest keeps from being skipped as a duplicate.
 		isStored := func(other facts.Row) bool { return other.Table == facts.TableStored && other.Consumer == f.Consumer }
 		if !slices.ContainsFunc(c.AllConsumers, isStored) {
-			m.copies = append(m.copies, facts.Ref{Consumer: f.Consumer, Id: c.Id})
+			m.copies = append(m.copies, facts.Ref{Consumer: f.Consumer, ID: c.ID})
 		}
 	}
 }
@@ -113,7 +113,7 @@ func (r *call) execListed(ctx context.Context, name string, messages []facts.Ref
 func refList(messages []facts.Ref) string {
 	var keys []inbox.Key
 	for _, m := range slices.Compact(slices.SortedFunc(slices.Values(messages), facts.CompareRefs)) {
-		keys = append(keys, inbox.Key{Consumer: m.Consumer, MessageID: m.Id})
+		keys = append(keys, inbox.Key{Consumer: m.Consumer, MessageID: m.ID})
 	}
 	return inboxtx.MessageList(keys)
 }

@@ -35,7 +35,7 @@ type plannedMessage struct {
 // erasePage erases messages in the given order, and adds them to the result.
 func (r *call) erasePage(ctx context.Context, page []facts.Ref) error {
 	// The statements take their lists as JSON, which cannot hold the arbitrary bytes that another program may have written.
-	isBinary := func(m facts.Ref) bool { return !utf8.ValidString(m.Consumer) || !utf8.ValidString(m.Id) }
+	isBinary := func(m facts.Ref) bool { return !utf8.ValidString(m.Consumer) || !utf8.ValidString(m.ID) }
 	if len(page) == 1 || slices.ContainsFunc(page, isBinary) {
 		return r.eraseSingly(ctx, page)
 	}
@@ -101,7 +101,7 @@ func (r *call) planPage(ctx context.Context, page []facts.Ref) (planned []planne
 
 		for _, m := range page {
 			// Planning and locking change the facts, and several consumers can have the same ID.
-			rows := slices.Clone(rowsByID[m.Id]).OfConsumer(m.Consumer, m.Id, renames)
+			rows := slices.Clone(rowsByID[m.ID]).OfConsumer(m.Consumer, m.ID, renames)
 			plan, err := r.planMessage(ctx, r.erasure, rows, attempts[m])
 			if err != nil {
 				return err
@@ -118,7 +118,7 @@ func (r *call) planPage(ctx context.Context, page []facts.Ref) (planned []planne
 func (r *call) readPage(ctx context.Context, page []facts.Ref) (map[string]facts.Rows, error) {
 	var ids []string
 	for _, m := range page {
-		ids = append(ids, m.Id)
+		ids = append(ids, m.ID)
 	}
 	return r.facts.ReadAll(ctx, ids)
 }
@@ -130,7 +130,7 @@ func (r *call) countListedAttempts(ctx context.Context, page []facts.Ref) (map[f
 		var m facts.Ref
 		var tenant string
 		var n int
-		if err := scan(&m.Consumer, &m.Id, &tenant, &n); err != nil {
+		if err := scan(&m.Consumer, &m.ID, &tenant, &n); err != nil {
 			return err
 		}
 
@@ -145,7 +145,7 @@ func (r *call) countListedAttempts(ctx context.Context, page []facts.Ref) (map[f
 // isPlain reports whether the plan only cancels and empties the message's one stored row, if it has any, and marks its
 // inbox rows. Such plans do not affect each other, and move or delete no row.
 func (m plannedMessage) isPlain() bool {
-	hasDerivedID := rowformat.IsReused(m.Id) || digestIDPattern.MatchString(m.Id)
+	hasDerivedID := rowformat.IsReused(m.ID) || digestIDPattern.MatchString(m.ID)
 	if hasDerivedID || len(m.Stored) > 1 || len(m.plan.rows) != len(m.Stored) {
 		return false
 	}
@@ -221,7 +221,7 @@ func (r *call) applyPlain(ctx context.Context, messages []plannedMessage, refs [
 	if err != nil {
 		return err
 	}
-	if slices.ContainsFunc(messages, func(m plannedMessage) bool { return !m.IsUnchangedIn(reread[m.Id]) }) {
+	if slices.ContainsFunc(messages, func(m plannedMessage) bool { return !m.IsUnchangedIn(reread[m.ID]) }) {
 		return cancel.ErrRowsChanged
 	}
 
@@ -255,7 +255,7 @@ func (r *call) deleteFailureCounts(ctx context.Context, messages []plannedMessag
 		if m.plan.locksFailureCount() {
 			counts = append(counts, m.Ref())
 		}
-		counts = append(counts, facts.Ref{Consumer: failures.ConflictLockName(m.Consumer), Id: m.Id})
+		counts = append(counts, facts.Ref{Consumer: failures.ConflictLockName(m.Consumer), ID: m.ID})
 	}
 
 	if _, err := r.execListed(ctx, "lock_failures", counts); err != nil {
@@ -290,7 +290,7 @@ func (r *call) lockPlain(ctx context.Context, messages []plannedMessage, seqs []
 
 	for _, m := range messages {
 		for _, row := range m.Stored {
-			_, row.Origin = rowformat.Parse(row.Queue, m.Id, nil, metadataOf[row.Seq])
+			_, row.Origin = rowformat.Parse(row.Queue, m.ID, nil, metadataOf[row.Seq])
 		}
 	}
 	return nil

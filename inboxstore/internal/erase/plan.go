@@ -155,7 +155,7 @@ func planErasure(e inbox.Erasure, c *facts.Message, attempts map[string]int) (p 
 // unfinishedIn returns the messages that could still run or be replayed, unless p is applied.
 func unfinishedIn(c *facts.Message, p erasePlan) (messages []unfinishedMessage) {
 	describe := func(row *facts.Row, state inbox.State) unfinishedMessage {
-		m := inbox.UnfinishedMessage{State: state, Consumer: c.Consumer, Topic: row.Topic, MessageID: c.Id, Seq: row.Seq}
+		m := inbox.UnfinishedMessage{State: state, Consumer: c.Consumer, Topic: row.Topic, MessageID: c.ID, Seq: row.Seq}
 		return unfinishedMessage{UnfinishedMessage: m, displaced: row.Displaced}
 	}
 
@@ -164,7 +164,7 @@ func unfinishedIn(c *facts.Message, p erasePlan) (messages []unfinishedMessage) 
 	deletesCurrent := slices.Contains(p.rows, current) && !current.IsFinished() && !c.IsProcessed()
 	if p.cancels || deletesCurrent {
 		var noRenames facts.Renames // the state of the consumer's own rows, which the lists show
-		state := c.AllConsumers.OfConsumer(c.Consumer, c.Id, noRenames).State()
+		state := c.AllConsumers.OfConsumer(c.Consumer, c.ID, noRenames).State()
 		messages = append(messages, describe(cmp.Or(current, c.Failure, c.InboxRow), state))
 	}
 
@@ -236,7 +236,7 @@ func inboxRowsWithDigest(c *facts.Message, selects func(tenant string) bool) (ke
 
 	for _, f := range c.AllConsumers {
 		if f.Table == facts.TableInbox && f.Digest != 0 && slices.Contains(names, f.Consumer) && selects(f.Tenant) {
-			keys = append(keys, inbox.Key{Consumer: f.Consumer, MessageID: c.Id})
+			keys = append(keys, inbox.Key{Consumer: f.Consumer, MessageID: c.ID})
 		}
 	}
 	return keys

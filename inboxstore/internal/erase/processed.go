@@ -26,9 +26,9 @@ func (r *call) scanInboxRows(ctx context.Context, fn func([]scannedInboxRow) err
 	var last facts.Ref
 	for {
 		// scan_processed returns the next inbox rows after last, in any state.
-		args := []any{last.Consumer, last.Id, scanPageSize}
+		args := []any{last.Consumer, last.ID, scanPageSize}
 		page, err := sqlrun.Query(ctx, r.db, "scan_processed", args, func(scan sqlrun.Scan) (row scannedInboxRow, err error) {
-			err = scan(&row.Consumer, &row.Id, &row.tenant, &row.hasDigest)
+			err = scan(&row.Consumer, &row.ID, &row.tenant, &row.hasDigest)
 			return row, err
 		})
 		if err != nil {
@@ -87,7 +87,7 @@ func (r *call) selectProcessed(ctx context.Context, page []scannedInboxRow) (own
 			continue
 		}
 
-		covered, err := r.coversProcessed(ctx, row.Id, *row.tenant)
+		covered, err := r.coversProcessed(ctx, row.ID, *row.tenant)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -101,7 +101,7 @@ func (r *call) selectProcessed(ctx context.Context, page []scannedInboxRow) (own
 		case isOwn:
 			own = append(own, row.Ref)
 		default:
-			related = append(related, facts.Ref{Consumer: r.erasure.Consumer, Id: row.Id})
+			related = append(related, facts.Ref{Consumer: r.erasure.Consumer, ID: row.ID})
 		}
 	}
 
@@ -142,7 +142,7 @@ func (r *call) markPage(ctx context.Context, page []facts.Ref) error {
 			return err
 		}
 
-		isSpared := func(m facts.Ref) bool { return r.erasure.FinishedOnly && hasUnfinished(rowsByID[m.Id], m.Consumer) }
+		isSpared := func(m facts.Ref) bool { return r.erasure.FinishedOnly && hasUnfinished(rowsByID[m.ID], m.Consumer) }
 		marked = slices.DeleteFunc(slices.Clone(page), isSpared)
 
 		var marks inboxRowMarks
@@ -156,10 +156,10 @@ func (r *call) markPage(ctx context.Context, page []facts.Ref) error {
 			marks.stripped = append(marks.stripped, m)
 
 			// The hook's row can lack the tenant, so it also loses its digest together with the row of its message.
-			marks.digests = append(marks.digests, facts.Ref{Consumer: rowformat.DeadHookConsumer(m.Consumer), Id: m.Id})
+			marks.digests = append(marks.digests, facts.Ref{Consumer: rowformat.DeadHookConsumer(m.Consumer), ID: m.ID})
 
 			var noRenames facts.Renames
-			marks.addTenantlessCopies(r.erasure, rowsByID[m.Id].OfConsumer(m.Consumer, m.Id, noRenames))
+			marks.addTenantlessCopies(r.erasure, rowsByID[m.ID].OfConsumer(m.Consumer, m.ID, noRenames))
 		}
 
 		return r.locks.Do(ctx, r.locks.Wait, func() error { return r.applyMarks(ctx, marks) })

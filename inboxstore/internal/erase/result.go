@@ -57,7 +57,7 @@ func unattributedError(ctx context.Context, work *uow.UnitOfWork, e inbox.Erasur
 	slices.SortFunc(skipped, facts.CompareRefs)
 	var names []string
 	for _, m := range skipped[:min(len(skipped), maxNamed)] {
-		names = append(names, fmt.Sprintf("%q of consumer %q", m.Id, m.Consumer))
+		names = append(names, fmt.Sprintf("%q of consumer %q", m.ID, m.Consumer))
 	}
 
 	return inboxtx.Wrap("erase", fmt.Errorf("%w: the tenant of %d of the unfinished or dead messages is unknown, such as %s; "+

@@ -29,13 +29,13 @@ func (r *call) eraseScanned(ctx context.Context, statement string) error {
 		// eraseEach skips the second.
 		owner, _ := rowformat.OriginalOwner(row.Consumer)
 		for _, consumer := range []string{owner, row.Consumer} {
-			found = append(found, facts.Ref{Consumer: rowformat.Consumer(consumer), Id: row.Id})
+			found = append(found, facts.Ref{Consumer: rowformat.Consumer(consumer), ID: row.ID})
 		}
 	}
 
 	// A spared "ID#DIGEST" row spares the rows of its delivered ID too, so it must be known first.
 	if r.erasure.FinishedOnly {
-		hasPlainID := func(m facts.Ref) bool { return !digestIDPattern.MatchString(m.Id) }
+		hasPlainID := func(m facts.Ref) bool { return !digestIDPattern.MatchString(m.ID) }
 		if err := r.eraseEach(ctx, slices.DeleteFunc(slices.Clone(found), hasPlainID)); err != nil {
 			return err
 		}
@@ -60,7 +60,7 @@ func (r *call) scan(ctx context.Context, statement string) (selected []facts.Ref
 	last := scanned{seq: -math.MaxInt64}
 	for {
 		// inbox_stored is paged by row number, and the other tables by consumer and message ID.
-		args := []any{r.erasure.Tenant, last.Consumer, last.Id, scanPageSize}
+		args := []any{r.erasure.Tenant, last.Consumer, last.ID, scanPageSize}
 		if statement == "scan_messages" {
 			args = []any{r.erasure.Tenant, last.seq, scanPageSize}
 		}
@@ -68,7 +68,7 @@ func (r *call) scan(ctx context.Context, statement string) (selected []facts.Ref
 		page, err := sqlrun.Query(ctx, r.db, statement, args, func(scan sqlrun.Scan) (row scanned, err error) {
 			var metadata *string // set for an unfinished message without a tenant
 			var hasIdempotencyKey bool
-			dest := []any{&row.seq, &row.Consumer, &row.Id, &row.ofTenant}
+			dest := []any{&row.seq, &row.Consumer, &row.ID, &row.ofTenant}
 			if statement == "scan_messages" {
 				dest = append(dest, &metadata, &hasIdempotencyKey)
 			}
@@ -77,7 +77,7 @@ func (r *call) scan(ctx context.Context, statement string) (selected []facts.Ref
 			}
 
 			if metadata != nil {
-				_, origin := rowformat.Parse(row.Consumer, row.Id, nil, *metadata) // the header needs no payload
+				_, origin := rowformat.Parse(row.Consumer, row.ID, nil, *metadata) // the header needs no payload
 				row.tenantIsUnknown = mayHaveTenant(origin, hasIdempotencyKey)
 			}
 			return row, nil
@@ -85,11 +85,11 @@ func (r *call) scan(ctx context.Context, statement string) (selected []facts.Ref
 
 		for _, row := range page {
 			last = row
-			if row.ofTenant != 0 || r.sourceOf(row.Id) != nil {
+			if row.ofTenant != 0 || r.sourceOf(row.ID) != nil {
 				selected = append(selected, row.Ref)
 			}
 
-			m := facts.Ref{Consumer: rowformat.Consumer(row.Consumer), Id: row.Id}
+			m := facts.Ref{Consumer: rowformat.Consumer(row.Consumer), ID: row.ID}
 			if row.tenantIsUnknown && r.isInConsumerAndNotCaller(m) {
 				r.unattributed[m] = true
 				r.spareDeliveredID(m)

@@ -35,7 +35,7 @@ func (r *call) planWithSources(
 	attempts map[string]int,
 ) (erasePlan, error) {
 	plan := planErasure(r.erasure, rows, attempts)
-	source := r.sourceOf(rows.Id)
+	source := r.sourceOf(rows.ID)
 	if source == nil || plan.tenant != "" { // the tenant is set if the message's own rows select it
 		return plan, nil
 	}

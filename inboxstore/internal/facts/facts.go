@@ -13,13 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// A message can have rows in three tables: an inbox row, stored rows in its consumer's two queues, and a failure
-// count. This file reads each row as a fact, and derives from them the findings that Find reports, normally one
-// state per consumer. Cancel and Erase base their decisions on the same facts.
-//
-// The inbox row of a canceled or erased message says processed, so that its duplicates are skipped. Only its stored
-// row tells it from a message that a handler has processed.
-
 // Reader reads all rows about a message, across the inbox's tables. It changes and locks nothing.
 type Reader struct {
 	db      *sqlrun.Runner
@@ -49,7 +42,7 @@ type Row struct {
 	RowTime, finishedAt time.Time        // at is when an inbox row was recorded, a stored row is due, or the message last failed
 	stripped            bool             // the row has no content, and remains only to record a cancellation or an erasure
 	Origin              rowformat.Origin // Store sets it only for a row that it has locked
-	Uuid                string           // the message's UUID, which is set together with origin
+	UUID                string           // the message's UUID, which is set together with origin
 	Digest              int64            // 0 if unknown
 	Displaced           bool             // the row is dead or retrying, and a different message has taken its ID
 }

@@ -11,25 +11,21 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
-// This file interprets the rows of one message for Cancel, Reschedule and Erase: which row represents it, which
-// state it is in, and which inbox rows must exist so that its redeliveries are skipped. It changes nothing itself.
-//
-// A message can need several inbox rows. It can be deduplicated under another ID than that of its row, the "inner ID".
-// A row of an earlier release can also list the parts, with separate IDs, into which a middleware has split it.
+// This file interprets one consumer's rows of a message: which row represents it, and which state it is in.
 
 // Ref identifies a consumer's message.
-type Ref struct{ Consumer, Id string }
+type Ref struct{ Consumer, ID string }
 
-func RefOf(key inbox.Key) Ref { return Ref{Consumer: key.Consumer, Id: key.MessageID} }
+func RefOf(key inbox.Key) Ref { return Ref{Consumer: key.Consumer, ID: key.MessageID} }
 
 // CompareRefs orders messages by consumer, and then by ID.
 func CompareRefs(a, b Ref) int {
-	return cmp.Or(cmp.Compare(a.Consumer, b.Consumer), cmp.Compare(a.Id, b.Id))
+	return cmp.Or(cmp.Compare(a.Consumer, b.Consumer), cmp.Compare(a.ID, b.ID))
 }
 
 // Message holds one consumer's rows of one message, as Cancel, Reschedule and Erase read them.
 type Message struct {
-	Consumer, Id      string
+	Consumer, ID      string
 	Now               time.Time // the store's clock when the rows were read
 	InboxRow, Failure *Row      // the inbox row and the failure count, or nil
 	Stored            []*Row    // the rows of both queues, including displaced ones, and the originals of edits
@@ -39,7 +35,7 @@ type Message struct {
 
 // OfConsumer selects one consumer's rows from those of the message with the given id. renames may be nil.
 func (rows Rows) OfConsumer(consumer, id string, renames Renames) *Message {
-	c := &Message{Consumer: consumer, Id: id, AllConsumers: rows, Renames: renames}
+	c := &Message{Consumer: consumer, ID: id, AllConsumers: rows, Renames: renames}
 	for i := range rows {
 		f := &rows[i]
 		c.Now = f.Now
@@ -61,7 +57,7 @@ func (rows Rows) OfConsumer(consumer, id string, renames Renames) *Message {
 	return c
 }
 
-func (c *Message) Ref() Ref { return Ref{Consumer: c.Consumer, Id: c.Id} }
+func (c *Message) Ref() Ref { return Ref{Consumer: c.Consumer, ID: c.ID} }
 
 // QueuedRows returns the stored rows without the originals of edits and the displaced rows. They can be in any state.
 // Each is in the retry queue or in the main queue, which has the consumer's name and holds its accepted and dead
@@ -134,7 +130,7 @@ func (c *Message) StateIfUnclaimed(selected func(Row) bool) inbox.State {
 			rows[i].RowState = record.Pending
 		}
 	}
-	return rows.OfConsumer(c.Consumer, c.Id, c.Renames).State()
+	return rows.OfConsumer(c.Consumer, c.ID, c.Renames).State()
 }
 
 // IsProcessed reports whether the message has an inbox row that shows it as processed.
@@ -145,7 +141,7 @@ func (c *Message) IsProcessed() bool {
 // IsUnchangedIn reports whether a later read of the message's ID has found the same inbox row and stored rows.
 func (c *Message) IsUnchangedIn(reread Rows) bool {
 	// Only the rows are compared, so the consumer's renames are not needed.
-	current := reread.OfConsumer(c.Consumer, c.Id, nil)
+	current := reread.OfConsumer(c.Consumer, c.ID, nil)
 	return isSameRow(c.InboxRow, current.InboxRow) && slices.EqualFunc(c.Stored, current.Stored, isSameRow)
 }
 

@@ -11,12 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// This file finds the rows of inbox_stored that belong to a message ID, but are stored under a derived ID. Find,
-// Reschedule and Erase would otherwise miss them. There are two kinds:
-//   - A copy has an ID of the form "ID#DIGEST". It holds a delivery that could not share the row of its ID without
-//     the risk of losing a message.
-//   - A "reused-" row is a dead letter with a different payload, which a producer has sent under an ID that was
-//     already in use.
+// A "reused-" row is a dead letter with a different payload, which a producer has sent under an ID that was already in
+// use. This file finds those rows by that ID, because Find and Erase would otherwise miss them.
 
 const (
 	// MaxReusedListed is the most "reused-" IDs that Find lists for one consumer.
@@ -60,7 +56,7 @@ func (s *Reader) FindReused(ctx context.Context, consumer, id string, limit int)
 			// the UUID in their header, which is no proof, because a MessageID function can give a message another
 			// ID than its UUID. For those rows, the old form of the ID is computed again and compared.
 			if ident.IsReusedOf(rowID, id) || rowID == ident.FormerReusedID(key, payload) {
-				found = append(found, Ref{Consumer: owner, Id: rowID})
+				found = append(found, Ref{Consumer: owner, ID: rowID})
 			}
 
 			return nil

@@ -19,11 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// This file keeps two records of a message's failures. The failure count, with the last error, decides the backoff
-// and when the message is dead. The history holds the errors of recent attempts, for operators. The stages can also
-// count a delivery in advance, before its handler runs, so that a crash counts as an attempt. That is a "provisional
-// count". A "paused backlog" is the messages that a pause has stored in the retry queue; see ClearBacklogKey.
-
 // Table owns the failure counts and the history of attempts.
 type Table struct {
 	db      *sqlrun.Runner

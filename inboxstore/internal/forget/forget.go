@@ -25,11 +25,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file implements ForgetProcessed, with which an operator prepares to rebuild a projection. It deletes a
-// consumer's inbox rows, which are its deduplication records, one page (or chunk) per transaction. It keeps those of
-// messages whose stored row is canceled or erased, because they must stay duplicates. The guard, in
-// operator_forget_guard.go, checks that the consumer is paused or stopped.
-
 // forgetPageSize is the number of inbox rows that one transaction of ForgetProcessed examines.
 const forgetPageSize = 1000
 

@@ -11,8 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
-// A dead hook must commit at most once for a message. It is therefore deduplicated like a consumer, by inbox
-// rows under the name [rowformat.DeadHookConsumer]. This file reads and writes those rows for Bury.
+// This file reads and writes the records of a dead hook for Bury.
 
 // LockUnusedKey returns [delivery.ErrDuplicate] if the key is processed or accepted, also under the consumer's former
 // name, and another error if a delivery is handling it. It leaves no row, but blocks concurrent deliveries of the
@@ -55,7 +54,7 @@ func (s *Table) HookCommittedUnderFormerName(ctx context.Context, consumer strin
 		return false, nil
 	}
 
-	// findFormer reads the time of the rename under key.Consumer. That time is recorded under the consumer's name, not
+	// FindFormer reads the time of the rename under key.Consumer. That time is recorded under the consumer's name, not
 	// the hook's. It then searches the rows of the former name's hook.
 	key.Consumer = consumer
 	row, err := s.dedup.FindFormer(ctx, key, rowformat.DeadHookConsumer(former))

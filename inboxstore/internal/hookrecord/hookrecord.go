@@ -52,7 +52,7 @@ func (s *Table) ensure(ctx context.Context, hookKey inbox.Key) (inserted bool, e
 }
 
 // Mark writes outcome to an existing hook record. A record without a committed hook remains one, whatever
-// outcome.compensated says, because only the insert of a record runs the hook.
+// outcome.Compensated says, because only the insert of a record runs the hook.
 func (s *Table) Mark(ctx context.Context, hookKey inbox.Key, outcome dedup.HookOutcome) error {
 	setSkipped := !outcome.Compensated
 	_, err := s.db.Exec(ctx, "mark_hook_record", hookKey.Consumer, hookKey.MessageID, outcome.Succeeded, setSkipped)

@@ -19,8 +19,6 @@ import (
 // under [rowformat.DeadHookConsumer]. That row is unique by ID and by idempotency key, so no hook can commit afterward,
 // not even for a duplicate or in an earlier release. Duplicates of the dead letter are skipped as after a hook, and the
 // purge retains the row for as long as the message is stored. The row's columns tell a success from a compensation.
-//
-// Unless its comment says otherwise, a function runs in the transaction of ctx, with table scans disabled.
 
 // isProcessedOrErased reports whether a message needs no stored success. The key of an erased one must not be stored
 // again.
@@ -39,7 +37,7 @@ func (s *Table) isProcessedOrErased(ctx context.Context, key inbox.Key) (bool, e
 // StoreSuccess marks the hook records of a message, and inserts those that are missing.
 //
 // It updates a record that is already marked too. A concurrent duplicate that reads from a snapshot then gets a
-// serialization failure instead of missing the dead letter of this transaction; see [dedup.Table.probeHookRecords].
+// serialization failure instead of missing the dead letter of this transaction; see probeHookRecords in package dedup.
 func (s *Table) StoreSuccess(ctx context.Context, key inbox.Key, intake *rowformat.Intake) error {
 	duplicates, err := s.dedup.FindFailedDuplicates(ctx, key)
 	if err != nil {

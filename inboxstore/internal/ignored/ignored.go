@@ -16,9 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// This file reads the history of messages that a cqrs processor has ignored, and deletes their rows in a shared
-// transaction. Any other transaction is rolled back instead.
-
 // Messages reads the history of ignored messages, and deletes their rows.
 type Messages struct {
 	db      *sqlrun.Runner

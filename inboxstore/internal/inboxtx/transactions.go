@@ -11,8 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file holds the transactions and argument formats that several SQL components use.
-
 // Escape adapts text to the encoding of the database. It returns the text unchanged unless the database has
 // rejected a character; see [WriteSeparately].
 type Escape = func(string) string

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/queue"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
@@ -35,7 +35,7 @@ func MessageList(keys []inbox.Key) string {
 }
 
 // LeaseList encodes leases as JSON, for use as a single statement parameter.
-func LeaseList(leases []queue.Lease) string {
+func LeaseList(leases []storage.Lease) string {
 	type wireLease struct {
 		Seq        int64  `json:"seq"`
 		LeaseToken string `json:"lease_token"`

@@ -15,11 +15,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// An intake is a consumer that receives messages from a broker, and only stores them with Accept for a throttled
-// consumer, the target. A message therefore has an inbox row under each of the two names. When the target's message
-// becomes dead, a redelivery must be handled again, so the intake's row has to go too, or the intake would skip
-// that redelivery as a duplicate.
-
 // Rows keeps the two inbox rows of a message from throttle.Intake in step. The intake's row and the target's
 // row are inserted together, deleted together when the message becomes dead, and inserted again by a replay.
 // A death leaves the intake's row in place if its handler has had other effects; see [rowformat.Intake.Retained].

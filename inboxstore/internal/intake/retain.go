@@ -9,11 +9,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// An intake is a consumer that receives messages from a broker, and stores them for a throttled consumer, the
-// target. When the target's message becomes dead, the intake's inbox row is normally deleted, so that a redelivery
-// is handled again. That is wrong if the intake's function has also had other effects, such as writes, which a
-// redelivery would repeat. This file detects such writes, and flags the stored message so that the intake's row is
-// retained.
+// When the target's message becomes dead, the intake's inbox row is normally deleted, so that a redelivery is handled
+// again. That is wrong if the intake's function has also had other effects, such as writes, which a redelivery would
+// repeat. This file detects such writes, and flags the stored message so that the intake's row is retained.
 
 // CountWrites implements [delivery.IntakeStore]. It returns the database's count of the writes on the transaction's
 // connection. An intake compares two counts to detect that its function has had other effects. The count is unknown if

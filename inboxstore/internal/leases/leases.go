@@ -13,9 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// In leased mode, a handler runs outside a transaction, so no lock can protect its inbox row. The row is
-// committed with a lease token and an expiry instead, and changes only for the holder of that token.
-
 // Table takes and ends the leases of inbox rows. Its methods run in the transaction of ctx.
 type Table struct {
 	db    *sqlrun.Runner

@@ -25,7 +25,7 @@ func (s *Operator) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Find
 		} else {
 			// A "reused-" row holds another payload that arrived with this ID. The message itself is listed first.
 			selected, err = s.facts.FindReused(ctx, l.Consumer, l.MessageID, facts.MaxReusedListed)
-			selected = slices.Insert(selected, 0, facts.Ref{Consumer: l.Consumer, Id: l.MessageID})
+			selected = slices.Insert(selected, 0, facts.Ref{Consumer: l.Consumer, ID: l.MessageID})
 		}
 		if err != nil {
 			return err
@@ -34,7 +34,7 @@ func (s *Operator) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Find
 		for _, message := range selected {
 			// read returns the rows of all consumers with this ID, and findings keeps those of message.consumer, or
 			// all if that is empty.
-			rows, err := s.facts.Read(ctx, message.Id)
+			rows, err := s.facts.Read(ctx, message.ID)
 			if err != nil {
 				return err
 			}
@@ -94,7 +94,7 @@ func (s *Operator) findByIdempotencyKey(ctx context.Context, l inbox.Lookup) ([]
 // of a consumer, so queryByKey converts each name to the consumer's.
 func (s *Operator) queryByKey(ctx context.Context, statement string, args ...any) (found []facts.Ref, err error) {
 	return sqlrun.All(ctx, s.db, statement, args, func(scan sqlrun.Scan) (h facts.Ref, err error) {
-		err = scan(&h.Consumer, &h.Id)
+		err = scan(&h.Consumer, &h.ID)
 		h.Consumer = rowformat.Consumer(h.Consumer)
 		return h, err
 	})

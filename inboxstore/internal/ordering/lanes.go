@@ -11,7 +11,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
-// The functions below change the ordering keys of messages in a retry queue.
+// This file finds the lane of a message, which can change the ordering keys of messages in a retry queue.
 //
 // A deployment can switch a subscription between one message at a time, whose stored messages have
 // the topic's key, and the application's keys. The two kinds of keys must not overtake each other.

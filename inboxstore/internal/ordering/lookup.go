@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// [inboxstore.protocol.Behind] checks whether a broker's message must wait behind a stored message with its ordering key. Concurrent
+// [Keeper.Behind] checks whether a broker's message must wait behind a stored message with its ordering key. Concurrent
 // calls share one read-only query, in the manner of a group commit. Calls that arrive while a query runs wait for the
 // next query, so no call uses a result that predates it.
 //

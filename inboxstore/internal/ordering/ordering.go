@@ -15,10 +15,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// A message from a broker must not overtake a stored message with the same ordering key. Behind therefore puts it
-// in the retry queue, where it waits for its turn. The stored messages that it must wait for are its lane, and the
-// first of them is the head. The options in [delivery.BehindOptions] add exceptions to that rule.
-
 // Keeper keeps a broker's messages behind the stored messages with the same ordering key. It
 // implements [delivery.OrderingLookup].
 type Keeper struct {
@@ -35,7 +31,7 @@ func New(db *sqlrun.Runner, records *record.Table, dedup *dedup.Table, retries *
 	return &Keeper{db: db, records: records, dedup: dedup, retries: retries, listeners: listeners}
 }
 
-// Behind implements [inboxstore.protocol.Behind]. It first checks without a transaction whether anything can block the
+// Behind implements storeapi.Failures.Behind. It first checks without a transaction whether anything can block the
 // message.
 func (s *Keeper) Behind(ctx context.Context, p delivery.Postponed, details delivery.Details) (kept, hasCopy bool, err error) {
 	// A message that an inbox subscriber delivers was already claimed in order.
@@ -82,7 +78,7 @@ func (s *Keeper) Behind(ctx context.Context, p delivery.Postponed, details deliv
 }
 
 // storeIfBlocked decides, in the transaction of ctx, whether r must wait for an earlier message with its ordering key.
-// If so, it stores r in the retry queue. It has the results of [inboxstore.protocol.Behind]. It also deletes the retries of processed
+// If so, it stores r in the retry queue. It has the results of [Keeper.Behind]. It also deletes the retries of processed
 // messages that it finds at the head.
 func (s *Keeper) storeIfBlocked(
 	ctx context.Context,

@@ -10,6 +10,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 )
 
+// This file has the rules for a delivery whose ID already has a row. In those rules, r is the new delivery and known is
+// the stored row.
+
 // Conflicts reports whether later is a different message with the ID of earlier, which is neither dead nor erased.
 func Conflicts(earlier, later inbox.Key) bool {
 	return knownid.Judge(knownid.Earlier{Key: earlier}, later) == knownid.Conflict

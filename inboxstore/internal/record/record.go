@@ -13,11 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
-// This file defines record, the form in which the store handles a message that is retrying, blocked or dead, and
-// the rules for a delivery whose ID already has such a row. In those rules, r is the new delivery and known is the
-// stored row. A record's origin is a header that is stored with its metadata. It says whether the message came from
-// a broker, and whether its idempotency key is confirmed, which means that the inbox stage has computed it.
-
 // States of a row in inbox_stored.
 const (
 	Pending = "accepted"

@@ -230,7 +230,7 @@ func (s *Table) UpsertDead(ctx context.Context, r *Record, escape inboxtx.Escape
 }
 
 // CopyIDs returns the IDs of the "ID#DIGEST" rows that hold copies of the message with the given ID, in both queues of
-// the consumer.
+// the consumer. A copy holds a delivery that could not share the row of its ID without the risk of losing a message.
 func (s *Table) CopyIDs(ctx context.Context, consumer, id string) (ids []string, err error) {
 	// find_copies returns the ID and metadata of each row of a queue whose ID is in the range [from, to).
 	from, to := ident.CopyRange(id)

@@ -15,7 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// This file implements the transitions replay and GiveUp, with the statements of bulk.sql. Both take a page of messages,
+// This file implements the transitions Replay and GiveUp. Both take a page of messages,
 // and a single message is a page of one. A page has the same result as changing its messages one by one, in order of
 // their row numbers. An intake's inbox rows are changed one at a time.
 //

@@ -14,7 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
-// Bury implements [inboxstore.protocol.Bury]. The dead row and the writes of the dead hook commit in one transaction.
+// Bury implements storeapi.Failures.Bury. The dead row and the writes of the dead hook commit in one transaction.
 func (s *Transitions) Bury(ctx context.Context, d inbox.Dead, details delivery.Details) error {
 	opts := record.NewOptions(ctx, details)
 	failed := record.NewDead(d, opts)

@@ -13,8 +13,8 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 )
 
-// A broker can deliver a message whose ID already has a retrying or dead row. This file reads that row, and
-// decides whether the delivery replaces it, leaves it unchanged, or needs a separate row.
+// A broker can deliver a message whose ID already has a retrying or dead row. This file decides whether the delivery
+// replaces that row, leaves it unchanged, or needs a separate row.
 
 // compareOrInsert returns the stored row with the ID of r, or nil, and the verdict on storing r in that row; see
 // [record.Record.Compare]. It also lets r inherit that row's keys; see [record.Record.InheritKey].

@@ -13,7 +13,7 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 )
 
-// Postpone implements [inboxstore.protocol.Postpone]. If a subscriber on another store has delivered the message, that store
+// Postpone implements storeapi.Failures.Postpone. If a subscriber on another store has delivered the message, that store
 // has its row and takes over the call.
 func (s *Transitions) Postpone(
 	ctx context.Context,
@@ -120,7 +120,7 @@ func (s *Transitions) schedule(
 	return err == nil, err
 }
 
-// Fail implements [inboxstore.protocol.Fail]. It counts the failure and adds it to the history, in one transaction.
+// Fail implements storeapi.Failures.Fail. It counts the failure and adds it to the history, in one transaction.
 func (s *Transitions) Fail(ctx context.Context, f delivery.Failure, details delivery.Details) (attempts int, err error) {
 	opts := record.NewOptions(ctx, details)
 

@@ -85,7 +85,7 @@ func (s *Transitions) insertDeadRow(ctx context.Context, r *record.Record, escap
 }
 
 // deleteSuperseded deletes the dead row of a message that also has a row in the retry queue, and sets
-// r.mustRun if it does. The dead row of a different message stays.
+// r.MustRun if it does. The dead row of a different message stays.
 //
 // The newer delivery in the retry queue replaces it, so an operator must not be able to replay the old one. If
 // the dead hook has committed, deleteSuperseded returns [ident.ErrCompensated] instead, and the caller rolls back.

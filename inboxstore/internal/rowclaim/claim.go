@@ -12,11 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// A subscriber and a handler's transaction both act on the row of a stored message, and this file is how they
-// coordinate. The transaction fences the row: it locks the row and marks it as processed, if the lease is still
-// current. The subscriber must not renew the lease meanwhile. Once the outcome is stored, the subscriber writes nothing
-// after the ack or nack.
-
 // Claim holds a subscriber's lease on a row of inbox_stored, and what the store's transactions have done with that
 // row. The subscriber embeds it in the value of inbox.Key.Claim and delivery.Stored.Claim.
 type Claim struct {

@@ -116,7 +116,7 @@ func (s *Queues) finishFilteredRow(ctx context.Context, claim *heldLease) (curre
 	}
 
 	// An ignored message, or the duplicate of a compensated one, leaves no row that would show it as processed. The row
-	// is deleted by its lease, because a dead letter can have the same ID; see [dedup.Table.acceptCanMissDeadRows].
+	// is deleted by its lease, because a dead letter can have the same ID on MySQL and MariaDB.
 	deleted, err := s.db.Exec(ctx, "delete_leased_retries", inboxtx.LeaseList(leases))
 	return deleted > 0, err
 }

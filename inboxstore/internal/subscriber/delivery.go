@@ -49,7 +49,7 @@ type deliverer struct {
 	plan            func() broker.InboxPlan // how the router's handler wants messages delivered
 	inProgress      sync.WaitGroup          // the running calls of Deliver
 
-	// These fields decide whether the start of a delivery needs a statement; see subscriber_start.go.
+	// These fields decide whether the start of a delivery needs a statement; see start.go.
 	handlerFences      atomic.Bool   // the handler's middlewares record the start
 	startSlots         chan struct{} // limits the concurrent starts until firstAckOrNack is closed
 	firstAckOrNack     chan struct{} // closed after the first ack or nack
@@ -119,7 +119,7 @@ func (d *deliverer) send(ctx context.Context, row *queue.Row) queue.Result {
 	}
 
 	// A message whose lease keeps expiring may be crashing the process. Only one such message runs at a time, so
-	// that a further crash is not also counted against the other suspects; see subscriber_expiry.go.
+	// that a further crash is not also counted against the other suspects; see expiry.go.
 	state.Stored.ExpiredLeases = d.expiries.countIfSuspect(ctx, row)
 	if state.Stored.ExpiredLeases > 0 {
 		select {

@@ -133,7 +133,7 @@ func (s *trackedQueue) ignoreObsoleteLeases(ctx context.Context, err error) erro
 // before the lease expired:
 //   - The message was canceled.
 //   - The message is a retry, and was processed. Any process may then delete its row before the ack;
-//     see [ordering.Keeper.pruneAndFindHead].
+//     see [ordering.Keeper.Behind].
 //
 // It queries the store only while the lease cannot have expired. After that, another subscriber may have claimed the
 // message, so the loss must be reported. A positive result is remembered, and still holds after the expiry.

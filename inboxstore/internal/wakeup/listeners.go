@@ -17,9 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// This file wakes the subscriptions of this process when a stored message becomes due or unblocked, so that
-// it does not wait for the next poll.
-
 // Listener is one subscription to a retry queue.
 type Listener struct {
 	consumer, topic string

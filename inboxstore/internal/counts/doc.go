@@ -1,0 +1,2 @@
+// Package counts counts stored messages by consumer, state and topic, for operators and gauges.
+package counts

@@ -1,0 +1,3 @@
+// Package inboxtx runs the transactions that the inbox begins itself, limits their waits for locks, and formats the
+// arguments and errors of their statements.
+package inboxtx
