@@ -1,2 +1,2 @@
-// Package counts counts stored messages by consumer, state and topic, for operators and gauges.
+// Package counts reports the number of stored messages by consumer, state and topic, for operators and gauges.
 package counts

@@ -16,6 +16,7 @@ import (
 // Ref identifies a consumer's message.
 type Ref struct{ Consumer, ID string }
 
+// RefOf returns the consumer and ID of key.
 func RefOf(key inbox.Key) Ref { return Ref{Consumer: key.Consumer, ID: key.MessageID} }
 
 // CompareRefs orders messages by consumer, and then by ID.
@@ -57,6 +58,7 @@ func (rows Rows) OfConsumer(consumer, id string, renames Renames) *Message {
 	return c
 }
 
+// Ref returns the consumer and ID of the message.
 func (c *Message) Ref() Ref { return Ref{Consumer: c.Consumer, ID: c.ID} }
 
 // QueuedRows returns the stored rows without the originals of edits and the displaced rows. They can be in any state.

@@ -145,8 +145,8 @@ func (s *Operator) readDeadRecord(ctx context.Context, seq int64) (*record.Recor
 	return &r, nil
 }
 
-// editedRow is the saved original of an edited message.
-type editedRow struct {
+// EditedRow is the saved original of an edited message.
+type EditedRow struct {
 	DeadRow
 	By string // the editor
 }
@@ -154,16 +154,16 @@ type editedRow struct {
 // ReadEdited reads the saved original in row seq. EditDead has made two additions to such a row: a suffix on its
 // consumer, which contains OriginalMark, and the editor's name as the first line of its last error. ReadEdited removes
 // both, and returns the name in By. A row that lacks either is an ordinary processed message, and yields ErrNoRow.
-func (s *Operator) ReadEdited(ctx context.Context, seq int64) (editedRow, error) {
+func (s *Operator) ReadEdited(ctx context.Context, seq int64) (EditedRow, error) {
 	rows, err := sqlrun.AllInNewTx(ctx, s.db, "read_inbox_original", []any{seq, rowformat.OriginalMark}, scanDead, uow.ReadOnly())
 	if err != nil {
-		return editedRow{}, inboxtx.Wrap("read original of edited message", err)
+		return EditedRow{}, inboxtx.Wrap("read original of edited message", err)
 	}
 	if len(rows) == 0 {
-		return editedRow{}, ErrNoRow
+		return EditedRow{}, ErrNoRow
 	}
 
-	row := editedRow{DeadRow: rows[0]}
+	row := EditedRow{DeadRow: rows[0]}
 	var found bool
 	row.Consumer, row.By, row.LastError, found = rowformat.ParseOriginal(row.Consumer, row.LastError)
 	if !found {

@@ -230,6 +230,7 @@ type ScannedKey struct {
 	Digest                      sql.NullInt64
 }
 
+// Key returns the key of the scanned row.
 func (k ScannedKey) Key() inbox.Key {
 	return inbox.Key{
 		Consumer:       k.Consumer,

@@ -151,7 +151,7 @@ func (s *Transitions) Fail(ctx context.Context, f delivery.Failure, details deli
 
 // requireOwnCount returns errCountOfOtherMessage if a different message is in the retry queue under the ID of f.
 func (s *Transitions) requireOwnCount(ctx context.Context, f delivery.Failure, opts record.Options) error {
-	failed := brokerFailure(opts, ctx, f)
+	failed := brokerFailure(ctx, f, opts)
 	if failed == nil {
 		return nil
 	}
@@ -168,7 +168,7 @@ func (s *Transitions) requireOwnCount(ctx context.Context, f delivery.Failure, o
 
 // brokerFailure returns what Fail knows about the message of f, if it came directly from a broker and has failed.
 // Otherwise, or if the content is unknown, it returns nil.
-func brokerFailure(o record.Options, ctx context.Context, f delivery.Failure) *record.Record {
+func brokerFailure(ctx context.Context, f delivery.Failure, o record.Options) *record.Record {
 	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID, Tenant: o.Tenant, Digest: o.Digest}
 	if o.CountsInAdvance || rowclaim.OfMessage(ctx, key) != nil {
 		return nil
