@@ -92,7 +92,7 @@ func (e *executor) skipAcceptedIfCompensated() (skipped bool, err error) {
 		return false, nil
 	}
 
-	if err := reportDuplicate(e.msg, e.metrics, key, firstsOf(key, first), e.cfg.Logger); err != nil {
+	if err := e.reportDuplicate(key, first); err != nil {
 		return false, err
 	}
 

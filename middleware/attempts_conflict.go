@@ -21,7 +21,7 @@ import (
 // skip ends a delivery that must not run, because first has its ID or idempotency key. It returns nil if the delivery
 // can be acked.
 func (w storeWriter) skip(key inbox.Key, first delivery.First) error {
-	conflict := reportDuplicate(w.msg, w.metrics, key, firstsOf(key, first), w.cfg.Logger)
+	conflict := w.reportDuplicate(key, first)
 	if conflict == nil {
 		return nil
 	}
@@ -112,9 +112,21 @@ func (j *job) findOriginalByID(ctx context.Context, r identity.Record) (first de
 	return withID, found
 }
 
-// firstsOf returns the originals of a single delivery.
-func firstsOf(key inbox.Key, first delivery.First) *delivery.Firsts {
+// reportDuplicate acts on first, which a lookup of this stage has found for key. It returns nil unless that is a
+// conflict whose message must be kept.
+func (j *job) reportDuplicate(key inbox.Key, first delivery.First) error {
 	firsts := new(delivery.Firsts)
 	firsts.Add(key, first)
-	return firsts
+
+	err := reportDuplicate(j.msg, j.metrics, key, firsts, j.cfg.Logger)
+	j.warnIfIDReused()
+	return err
+}
+
+// warnIfIDReused warns, once per consumer, if any stage has found that a different message has the ID.
+func (j *job) warnIfIDReused() {
+	key := j.record.Delivery.Conflict()
+	if key != nil && j.recordFirstWarning(identity.LogIDReused.Event, key.Consumer) {
+		identity.LogIDReused.Log(j.cfg.Logger, keyFields(*key))
+	}
 }

@@ -68,7 +68,7 @@ func (h *holder) awaitNewBackoff(delay time.Duration) holdResult {
 
 // wait waits for delay with the delivery unacked, and returns why the wait ended.
 func (h *holder) wait(delay time.Duration) (end holdResult) {
-	if step := routertestStep(h.ctx); step != nil {
+	if step := testhook.In[testhook.Step](h.ctx); step != nil {
 		return h.waitInTest(step, delay)
 	}
 

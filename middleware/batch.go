@@ -17,6 +17,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -131,6 +132,7 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 
 	b := &batcher{
 		work:        work,
+		tx:          newUnitOfWork(work, cfg.UnitOfWork),
 		cfg:         cfg,
 		fn:          markingForeignBatchErrors(work, fn),
 		inbox:       newInboxMiddleware(store, cfg.Inbox, batchSelfCommitLines),
@@ -160,25 +162,23 @@ func Batch(work *uow.UnitOfWork, store BatchStore, cfg BatchConfig, fn BatchFunc
 		alone = Inbox(store, cfg.Inbox)(alone)
 	}
 
-	u := &unitOfWork{work: work, cfg: cfg.UnitOfWork, runsHandler: true}
-	b.runInSeparateTx = u.separateTxHandler(alone)
-	b.startGuard = &u.startGuard // batches record their duration in the guard that separate transactions consult
+	b.alone = alone
 	return reportingResult(b.handle)
 }
 
 // batcher collects messages into batches. Watermill delivers each message in a separate goroutine;
 // one additional goroutine, the leader, runs the batches.
 type batcher struct {
-	work            *uow.UnitOfWork
-	dedup           storeapi.Dedup // nil if messages are not deduplicated
-	cfg             BatchConfig
-	fn              BatchFunc
-	runInSeparateTx func(*member) ([]*message.Message, error) // handles a batch of one through the ordinary middlewares
-	inbox           *inboxMiddleware                          // provides the metrics, logs and commit checks of Inbox
-	stopWaiting     chan struct{}                             // signals the leader to stop waiting for more messages
+	work        *uow.UnitOfWork
+	dedup       storeapi.Dedup // nil if messages are not deduplicated
+	cfg         BatchConfig
+	fn          BatchFunc
+	tx          *unitOfWork         // runs the separate transactions, and learns from batches how long the handler takes
+	alone       message.HandlerFunc // handles a batch of one through the ordinary middlewares
+	inbox       *inboxMiddleware    // provides the metrics, logs and commit checks of Inbox
+	stopWaiting chan struct{}       // signals the leader to stop waiting for more messages
 
-	failedBefore failedIDs       // the messages that have failed alone, and so stay out of batches
-	startGuard   *lateStartGuard // measures the handler, to reject messages with too little time left
+	failedBefore failedIDs // the messages that have failed alone, and so stay out of batches
 
 	memberQueue       // its mutex also guards the fields below
 	hasLeader         bool
@@ -202,7 +202,7 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 		answered:    make(chan struct{}),
 	}
 
-	// [lateStartGuard] does not start a handler whose message has spent most of its timeout in the queue. queuedAt lies
+	// b.tx does not start a handler whose message has spent most of its timeout in the queue. queuedAt lies
 	// cfg.Wait ahead, so that the configured wait does not count. Otherwise every redelivery, which waits as long, would
 	// be rejected too.
 	m.queuedAt = time.Now().Add(b.cfg.Wait)
@@ -213,7 +213,7 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 
 	if b.dedup != nil {
 		if err := m.key.Validate(); err != nil {
-			return nil, invalidKeyError{err}
+			return nil, invalidKey(err)
 		}
 	}
 
@@ -221,7 +221,7 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 	done, ok := b.awaitAnswer(m)
 	if !ok {
 		const when = "while the message was queued for a batch handler"
-		return nil, b.cfg.UnitOfWork.reportExpiredBeforeStart(b.work, msg, when, m.ctx.Err())
+		return nil, b.tx.reportExpiredBeforeStart(msg, when, m.ctx.Err())
 	}
 	if done == nil { // a batch has processed, skipped or sent back the message
 		return nil, m.result
@@ -229,14 +229,14 @@ func (b *batcher) handle(msg *message.Message) ([]*message.Message, error) {
 
 	// The leader starts no other message until unblockLeader closes done. That normally happens when this function
 	// returns. A message that no longer runs, and only waits for its timeout, calls unblockLeader earlier; see
-	// [txRunner.awaitTimeout].
+	// [member.UnblockQueue].
 	m.unblockLeader = sync.OnceFunc(func() { close(done) })
 	defer m.unblockLeader()
 
 	failed := true // remains if the handler panics
 	defer func() { b.failedBefore.update(m.key.MessageID, failed) }()
 
-	produced, err := b.runInSeparateTx(m)
+	produced, err := m.runInSeparateTx(b.tx, b.alone)
 	failed = m.needsSeparateTxAfter(err)
 	return produced, err
 }
@@ -261,7 +261,7 @@ func (b *batcher) enqueue(m *member) {
 	}
 
 	b.waiting = append(b.waiting, m)
-	if step := routertestStep(m.ctx); step != nil {
+	if step := testhook.In[testhook.Step](m.ctx); step != nil {
 		b.testBatchComplete = step.Batched()
 	}
 

@@ -81,7 +81,7 @@ func (b *batcher) handleTogether(batch []*member, retries int) (remaining []*mem
 	withDeadlockRemedy(logBatchRolledBack, err).LogRepeating(b.cfg.Inbox.Logger, err, watermill.LogFields{
 		"consumer": batch[0].key.Consumer,
 		"messages": len(batch),
-		"cause":    inbox.Clean(err.Error(), shortErrorLength),
+		"cause":    inbox.Clean(err.Error(), pipeline.ShortErrorLength),
 	})
 
 	return batch
@@ -115,8 +115,7 @@ func (t *batchTx) transact() error {
 		defer m.msg.SetContext(m.ctx) // runHandler replaces it with a context that carries the transaction
 	}
 
-	cfg := &t.batcher.cfg.UnitOfWork
-	t.poolSlot = cfg.poolRequest(ctx, first.key.Consumer, t.members...)
+	t.poolSlot = t.batcher.tx.poolRequest(ctx, first.key.Consumer, contextsOf(t.members)...)
 
 	return t.batcher.work.Do(t.poolSlot, func(ctx context.Context) error {
 		consumer := first.key.Consumer
@@ -135,7 +134,7 @@ func (t *batchTx) transact() error {
 		err = t.runHandler(ctx)
 		t.phaseStart = metrics.Handler.Since(ctx, t.phaseStart, consumer)
 		return err
-	}, cfg.txOptions()...)
+	}, t.batcher.tx.txOptions()...)
 }
 
 // insertRows inserts the inbox rows, and selects the new messages for the batch handler. It leaves out
@@ -165,8 +164,9 @@ func (t *batchTx) insertRows(ctx context.Context) (err error) {
 
 // runHandler runs the batch handler and inserts the returned messages into the outbox.
 func (t *batchTx) runHandler(ctx context.Context) error {
-	// startGuard learns how long the handler takes, so that it rejects a later message with too little time left.
-	defer t.batcher.startGuard.recordSharedRun(t.members[0], time.Now())
+	// tx learns how long the handler takes, so that it rejects a later message with too little time left.
+	first := t.members[0]
+	defer t.batcher.tx.recordOtherRun(first.ctx, first.msg, first.queuedAt, time.Now())
 
 	// If the handler ends the transaction itself, this callback finds out whether it has committed. The callback reads
 	// handlerErr, which keeps its initial value after a panic. Confirm fails only without a transaction, and ctx has
@@ -174,7 +174,7 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 	handlerErr := errDidNotReturn
 	if t.batcher.dedup != nil {
 		_ = uowapi.Confirm(ctx, func(ctx context.Context) (bool, error) {
-			return t.batcher.inbox.confirmCommit(ctx, handlerErr, t.freshMembers...)
+			return t.confirmCommit(ctx, handlerErr)
 		})
 	}
 
@@ -218,6 +218,22 @@ func (t *batchTx) runHandler(ctx context.Context) error {
 
 	handlerErr = insertOutput(handling, t.batcher.cfg.Outbox, produced)
 	return handlerErr
+}
+
+// confirmCommit reports whether a handler that has ended the transaction itself has committed it, and reports such a
+// commit for each message. handlerErr is the handler's result.
+func (t *batchTx) confirmCommit(ctx context.Context, handlerErr error) (committed bool, err error) {
+	committed, err = t.batcher.inbox.rowsExist(ctx, keysOf(t.freshMembers))
+	if err != nil {
+		return false, err
+	}
+
+	if committed {
+		for _, m := range t.freshMembers {
+			t.batcher.inbox.reportSelfCommit(m.ctx, m.key, handlerErr)
+		}
+	}
+	return committed, nil
 }
 
 // beginEffects starts to record whether the handler has effects, such as writes or output, besides calling
@@ -285,7 +301,7 @@ func (b *batcher) callHandler(ctx context.Context, messages []*message.Message) 
 	// attempt.
 	for i, msg := range messages {
 		if isNacked(msg) {
-			return nil, BatchError{i: pipeline.MarkAsLibraryError(errNacked)}
+			return nil, BatchError{i: pipeline.MarkAsLibraryError(pipeline.ErrNacked)}
 		}
 	}
 

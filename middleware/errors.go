@@ -13,14 +13,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file has the middlewares and helpers that turn the ways in which a handler can fail, such as a panic,
 // a nack or a cancellation, into errors that the outer stages can classify, log and store.
-
-// errNacked is the error of a run whose handler has nacked the message and returned nil.
-var errNacked = pipeline.ErrNacked
 
 // countErrorsAsAttempts is a middleware that makes the handler's errors count as attempts. A handler can get a
 // transient error from its own calls, such as inbox.ErrInFlight from Erase. The outer stages would take that error for
@@ -41,7 +37,7 @@ func errorOrNack(msg *message.Message, err error) error {
 	}
 
 	if isNacked(msg) {
-		return errNacked
+		return pipeline.ErrNacked
 	}
 	return nil
 }
@@ -74,27 +70,22 @@ func withReadableText(err error) (readable error) {
 // That error counts no attempt, so a message that times out on every redelivery could go unnoticed. After a timeout,
 // reportExpiredBeforeStart therefore logs the message's ID, and counts the timeout in the activity that the console
 // shows. It sets FailureLogged, so that the outer stages do not log the failure again.
-func (c *UnitOfWorkConfig) reportExpiredBeforeStart(
-	work *uow.UnitOfWork,
-	msg *message.Message,
-	when string,
-	err error,
-) error {
+func (u *unitOfWork) reportExpiredBeforeStart(msg *message.Message, when string, err error) error {
 	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
 	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
 		return err
 	}
 
 	err = fmt.Errorf("%w; the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight", err)
-	activity.RecordTimeout(work, c.Consumer(msg))
+	activity.RecordTimeout(u.work, u.cfg.Consumer(msg))
 
 	if d := delivery.OfMessage(msg); d != nil {
 		d.FailureLogged.Store(true)
 	}
 
-	logTimedOutInQueue.LogRepeating(c.Logger, err, watermill.LogFields{
+	logTimedOutInQueue.LogRepeating(u.cfg.Logger, err, watermill.LogFields{
 		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID),
-		"consumer":     c.Consumer(msg),
+		"consumer":     u.cfg.Consumer(msg),
 	})
 	return err
 }
@@ -166,6 +157,3 @@ func ShortErrors(next message.HandlerFunc) message.HandlerFunc {
 		return produced, pipeline.ShortenError(err)
 	}
 }
-
-// shortErrorLength also limits the errors in log lines.
-const shortErrorLength = pipeline.ShortErrorLength

@@ -107,7 +107,7 @@ func (h *leasedRun) watchClaim(
 
 			// The subscriber's renewal has skipped the row, which may only have been locked, so ask the store. If that
 			// query fails, the next skipped renewal causes another one.
-			if isClaimLost(ctx, h.key.Claim, h.leaseDuration) && ctx.Err() == nil {
+			if delivery.IsClaimLost(ctx, h.key.Claim, h.leaseDuration) && ctx.Err() == nil {
 				cancelHandler(inbox.ErrLeaseLost)
 				return
 			}
@@ -140,13 +140,11 @@ func (h *leasedRun) renewOnce(ctx context.Context) error {
 // has expired, until another delivery takes over.
 func (h *leasedRun) isDatabaseOnlyBusy(ctx context.Context, err error) bool {
 	onlyWaited := errors.Is(err, context.DeadlineExceeded) || h.work.Class(err) == dialect.Retryable
-	return onlyWaited && h.respondsOutsidePool(ctx)
+	return onlyWaited && h.tx.respondsOutsidePool(ctx)
 }
 
-const (
-	leaseQueryTimeout = 5 * time.Second        // limits one try to release or check a lease
-	releaseRetryDelay = 100 * time.Millisecond // the delay before a retry
-)
+// releaseRetryDelay is the delay before another try to release a lease.
+const releaseRetryDelay = 100 * time.Millisecond
 
 // release releases the lease after a failed run, and reports whether the store shows that the lease was already lost.
 //
@@ -167,7 +165,7 @@ func (h *leasedRun) release(ctx context.Context) (lost bool) {
 	try := func() error {
 		// The run may have failed because ctx was canceled, and the lease must be released nevertheless.
 		detached := context.WithoutCancel(uow.Detach(ctx))
-		ctx, cancel := context.WithTimeout(connpool.ForLease(detached, h.leaseDuration), leaseQueryTimeout)
+		ctx, cancel := context.WithTimeout(connpool.ForLease(detached, h.leaseDuration), delivery.LeaseQueryTimeout)
 		defer cancel()
 
 		return h.work.Do(ctx, func(ctx context.Context) error {
@@ -176,7 +174,7 @@ func (h *leasedRun) release(ctx context.Context) (lost bool) {
 			}
 			foundLease = true
 			return nil
-		}, uow.Retry(h.unitOfWork.cfg.Retries))
+		}, uow.Retry(h.cfg.UnitOfWork.Retries))
 	}
 
 	expiry := time.Now().Add(h.leaseDuration)
@@ -193,22 +191,6 @@ func (h *leasedRun) release(ctx context.Context) (lost bool) {
 	}
 
 	return !foundLease && errors.Is(err, inbox.ErrLeaseLost)
-}
-
-// isClaimLost reports whether the store confirms that an inbox subscriber has lost its lease. claim may be nil.
-// d is the duration of the lease, which [connpool.ForLease] needs to get a connection in time.
-func isClaimLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
-	starter, ok := claim.(delivery.LeaseStarter)
-	if !ok {
-		return false
-	}
-	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, d), leaseQueryTimeout)
-	defer cancel()
-
-	// Start also records that the handler has started. It already has, so the call only serves as a check here. An
-	// error confirms nothing.
-	outcome, err := starter.Start(ctx)
-	return err == nil && outcome != inbox.Fresh
 }
 
 // shouldRetryRelease reports whether a release has only found the database busy, and the delivery can still wait. It

@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
 
@@ -61,10 +62,10 @@ func (h *leasedRun) complete(msg *message.Message, insertOutgoing func(context.C
 			return h.abandonSuccess(msg, err)
 		}
 
-		logCompletionFailed.Log(h.cfg.Inbox.Logger, keyFields(h.key).Add(watermill.LogFields{"error": inbox.Clean(err.Error(), shortErrorLength)}))
+		logCompletionFailed.Log(h.cfg.Inbox.Logger, keyFields(h.key).Add(watermill.LogFields{"error": inbox.Clean(err.Error(), pipeline.ShortErrorLength)}))
 
 		// Package routertest skips the backoff.
-		if routertestStep(ctx) == nil && !timeutil.Sleep(h.untilShutdown, delays.NextBackOff()) {
+		if testhook.In[testhook.Step](ctx) == nil && !timeutil.Sleep(h.untilShutdown, delays.NextBackOff()) {
 			return h.abandonSuccess(msg, err)
 		}
 	}
@@ -75,7 +76,7 @@ func (h *leasedRun) complete(msg *message.Message, insertOutgoing func(context.C
 // dead hook.
 func isHeldByTarget(err error) bool {
 	if errors.Is(err, delivery.ErrLastAttemptUnfinished) {
-		return errors.Is(err, errNacked)
+		return errors.Is(err, pipeline.ErrNacked)
 	}
 	return errors.Is(err, inbox.ErrInFlight) && delivery.DoubtIntake.IsAttachedTo(err)
 }
@@ -133,7 +134,7 @@ func (h *leasedRun) abandonSuccess(msg *message.Message, cause error) error {
 	halt := delivery.Halt{Reason: delivery.Succeeded, Err: err}
 
 	// Without the lease, a duplicate could run before the message is dead.
-	h.leaseIsHandedOver = h.key.Claim == nil && executorOf(msg) != nil
+	h.leaseIsHandedOver = h.key.Claim == nil && supervises(msg)
 	if h.leaseIsHandedOver {
 		halt.Lease = h.lease
 		halt.ReleaseLease = func() { h.release(ctx) }
@@ -177,7 +178,7 @@ func (h *leasedRun) tryCompletion(msg *message.Message, insertOutgoing func(cont
 	defer cancel()
 	msg.SetContext(ctx)
 
-	_, err := h.unitOfWork.handle(msg, notQueued, func(msg *message.Message) ([]*message.Message, error) {
+	_, err := h.tx.handle(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
 		h.transactions++
 

@@ -38,10 +38,7 @@ func reportDuplicate(
 	}
 
 	if first.Conflict {
-		e := executorOf(msg)
-		if e != nil && e.recordFirstWarning(identity.LogIDReused.Event, key.Consumer) {
-			identity.LogIDReused.Log(logger, keyFields(key))
-		}
+		d.RecordConflict(key)
 	}
 
 	if !mustKeep(first, logger) {

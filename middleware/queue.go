@@ -14,6 +14,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/uowapi"
 )
 
@@ -72,6 +73,29 @@ type member struct {
 	firsts   *delivery.Firsts        // why a duplicate is skipped
 }
 
+// QueuedAt implements [queuedMessage].
+func (m *member) QueuedAt() time.Time { return m.queuedAt }
+
+// UnblockQueue implements [queuedMessage]. Only the leader of a batch needs that.
+func (m *member) UnblockQueue() {
+	if m.unblockLeader != nil {
+		m.unblockLeader()
+	}
+}
+
+// runInSeparateTx runs next for the message in one of the transactions of tx.
+func (m *member) runInSeparateTx(tx *unitOfWork, next message.HandlerFunc) ([]*message.Message, error) {
+	// A shared transaction may have replaced the message's context. Use the context of its delivery, both for this
+	// transaction and afterward.
+	defer m.msg.SetContext(m.ctx)
+	m.msg.SetContext(m.ctx)
+
+	// The handler may have acked the message in a shared transaction.
+	return runUnacked(m.msg, func(msg *message.Message) ([]*message.Message, error) {
+		return tx.handle(msg, m, next)
+	})
+}
+
 // answer tells the goroutine of a queued message what to do next. A nil answer means that the
 // message was processed or skipped together with others. Otherwise the goroutine must handle the
 // message in a separate transaction, and then close the channel.
@@ -114,6 +138,14 @@ func keysOf(members []*member) []inbox.Key {
 		keys[i] = m.key
 	}
 	return keys
+}
+
+func contextsOf(members []*member) []context.Context {
+	contexts := make([]context.Context, len(members))
+	for i, m := range members {
+		contexts[i] = m.ctx
+	}
+	return contexts
 }
 
 // restoreMessages undoes all changes to the messages.
@@ -182,7 +214,7 @@ func (m *member) needsSeparateTxAfter(err error) bool {
 	if !inbox.Transient(err) {
 		return true
 	}
-	return m.ctx.Err() != nil || errors.Is(err, errNacked) || errors.Is(err, errTooLateToStart)
+	return m.ctx.Err() != nil || errors.Is(err, pipeline.ErrNacked) || errors.Is(err, errTooLateToStart)
 }
 
 // failedIDs is the set of IDs of messages that failed, or whose context was canceled, while they

@@ -110,7 +110,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			}
 
 			if err == nil && isNacked(msg) { // a middleware can nack the message and drop the error
-				err = errNacked
+				err = pipeline.ErrNacked
 			}
 			if err == nil {
 				return produced, nil
@@ -143,7 +143,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 			}
 
 			// Package routertest skips the backoff.
-			if routertestStep(ctx) == nil && !timeutil.Sleep(ctx, delay) {
+			if testhook.In[testhook.Step](ctx) == nil && !timeutil.Sleep(ctx, delay) {
 				return produced, context.Cause(ctx)
 			}
 		}
@@ -195,7 +195,7 @@ func logFailures(
 
 		// No handler has run for a conflict, and Attempts logs its dead letter.
 		halt := delivery.FromContext(ctx).Halted()
-		if halt != nil && halt.Reason == delivery.IDReused && executorOf(msg) != nil {
+		if halt != nil && halt.Reason == delivery.IDReused && supervises(msg) {
 			return
 		}
 
@@ -230,6 +230,3 @@ func logFailedDelivery(ctx context.Context, logger watermill.LoggerAdapter, err 
 	}
 	logHandlerFailed.LogRepeating(logger, err, fields)
 }
-
-// routertestStep returns nil unless package routertest delivers the message.
-func routertestStep(ctx context.Context) testhook.Step { return testhook.In[testhook.Step](ctx) }

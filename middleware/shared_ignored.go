@@ -23,10 +23,8 @@ func (t *sharedTx) dropIgnored(ctx context.Context) error {
 		return nil
 	}
 
-	// A message is ignored only if it has an executor.
-	store := executorOf(t.ignored[0].msg).protocol
 	anyHandlerRan := len(t.started) > len(t.ignored)
-	histories, err := store.DropIgnored(ctx, keysOf(t.ignored), anyHandlerRan)
+	histories, err := dropIgnoredRows(ctx, t.ignored[0].msg, keysOf(t.ignored), anyHandlerRan)
 	if err != nil {
 		return err
 	}
@@ -65,7 +63,7 @@ func (t *sharedTx) dropIgnoredAfterCommit() {
 
 	if err := t.work.Do(txmark.OutsideTransaction(ctx), t.dropIgnored); err != nil {
 		t.histories = nil
-		executorOf(first.msg).logWriteFailure(err, "delete ignored", first.key)
+		logIgnoredNotDropped(first.msg, first.key, err)
 	}
 }
 

@@ -6,7 +6,6 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/health"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
@@ -66,12 +66,9 @@ type UnitOfWorkConfig struct {
 	// Consumer returns the consumer name for log lines and for the consumer's share of the pool. It has
 	// the same default as [InboxConfig.Consumer]. In [Shared] and [Batch], it defaults to Inbox.Consumer.
 	Consumer func(*message.Message) string
-
-	weakIsolationLogged *sync.Map // the consumers for which a weak isolation level was logged
 }
 
 func (c *UnitOfWorkConfig) setDefaults() {
-	c.weakIsolationLogged = new(sync.Map)
 	c.Retries = cmp.Or(c.Retries, 10)
 	c.WaitInitial = cmp.Or(c.WaitInitial, time.Second)
 	c.WaitMax = cmp.Or(c.WaitMax, 5*time.Second)
@@ -111,55 +108,68 @@ const (
 // If another delivery of the same message is being handled, this delivery is held for the inbox
 // store's LockWait and then fails with [inbox.ErrInFlight].
 func UnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) message.HandlerMiddleware {
-	cfg.setDefaults()
-	u := &unitOfWork{work: work, cfg: cfg, runsHandler: true}
-	return u.wrap
+	return newUnitOfWork(work, cfg).wrap
 }
 
 // unitOfWork is the state that the deliveries of one [UnitOfWork] middleware share. [Shared], [Batch] and
 // [Leased] also use it, for the transactions of single messages.
 type unitOfWork struct {
-	work *uow.UnitOfWork
-	cfg  UnitOfWorkConfig
-	// runsHandler is false for the short transactions of leased mode, to which the pool's limit
-	// on handler transactions does not apply.
-	runsHandler bool
+	work        *uow.UnitOfWork
+	cfg         UnitOfWorkConfig
+	runsHandler bool // see newBookkeeping
 	startGuard  lateStartGuard
+	limit       txLimit
 
 	pooledPing, directPing health.Probe // see respondsPromptly
 
 	isolationChecked atomic.Bool // see checkJoinedIsolation
 }
 
+// newUnitOfWork returns the transactions in which a handler runs.
+func newUnitOfWork(work *uow.UnitOfWork, cfg UnitOfWorkConfig) *unitOfWork {
+	u := newBookkeeping(work, cfg)
+	u.runsHandler = true
+	return u
+}
+
+// newBookkeeping returns the short transactions of a stage whose handler runs outside them. The pool's limit on handler
+// transactions does not apply to them, and neither does cfg.Isolation.
+func newBookkeeping(work *uow.UnitOfWork, cfg UnitOfWorkConfig) *unitOfWork {
+	cfg.setDefaults()
+	return &unitOfWork{work: work, cfg: cfg, limit: txLimit{Logger: cfg.Logger}}
+}
+
+// poolRequest returns the context with which to begin a handler transaction; see [txLimit.Request].
+func (u *unitOfWork) poolRequest(ctx context.Context, consumer string, members ...context.Context) *connpool.Request {
+	return u.limit.Request(ctx, consumer, u.cfg.SpareConnections, members...)
+}
+
+// txOptions returns the options with which to begin a handler transaction: the isolation level, if one is configured.
+func (u *unitOfWork) txOptions() []uow.Option {
+	if u.cfg.Isolation != sql.LevelDefault {
+		return []uow.Option{uow.At(u.cfg.Isolation)}
+	}
+	return nil
+}
+
 // wrap is the middleware: it runs next in a transaction, and reports the result to the delivery.
 func (u *unitOfWork) wrap(next message.HandlerFunc) message.HandlerFunc {
 	return reportingResult(func(msg *message.Message) ([]*message.Message, error) {
-		return u.handle(msg, notQueued, next)
+		return u.handle(msg, nil, next)
 	})
 }
 
-// separateTxHandler returns the function that gives a queued message a separate transaction. The time in the
-// queue counts as part of the wait for that transaction.
-func (u *unitOfWork) separateTxHandler(next message.HandlerFunc) func(*member) ([]*message.Message, error) {
-	return func(m *member) ([]*message.Message, error) {
-		// A shared transaction may have replaced the message's context. Use the context of its delivery, both for this
-		// transaction and afterward.
-		defer m.msg.SetContext(m.ctx)
-		m.msg.SetContext(m.ctx)
-
-		// The handler may have acked the message in a shared transaction.
-		return runUnacked(m.msg, func(msg *message.Message) ([]*message.Message, error) {
-			return u.handle(msg, m, next)
-		})
-	}
+// queuedMessage is a message that has waited in its stage's queue before it gets a transaction.
+type queuedMessage interface {
+	// QueuedAt returns when that wait began. It counts as part of the wait for the transaction.
+	QueuedAt() time.Time
+	// UnblockQueue lets the later messages start, because this one only waits for its timeout.
+	UnblockQueue()
 }
 
-// notQueued is the member of a message that has not waited in a [memberQueue].
-var notQueued *member
-
 // handle runs next in the subscriber's transaction if it can join one, and otherwise in a new transaction.
-// It repeats a new transaction while the database is unavailable.
-func (u *unitOfWork) handle(msg *message.Message, m *member, next message.HandlerFunc) ([]*message.Message, error) {
+// It repeats a new transaction while the database is unavailable. queued is nil unless msg has waited in a queue.
+func (u *unitOfWork) handle(msg *message.Message, queued queuedMessage, next message.HandlerFunc) ([]*message.Message, error) {
 	ctx := msg.Context()
 	if u.cfg.Joiner != nil {
 		joined, ok := u.cfg.Joiner(ctx)
@@ -173,7 +183,7 @@ func (u *unitOfWork) handle(msg *message.Message, m *member, next message.Handle
 		}
 	}
 
-	r := &txRunner{unitOfWork: u, ctx: ctx, msg: msg, member: m, next: next}
+	r := &txRunner{unitOfWork: u, ctx: ctx, msg: msg, queued: queued, next: next}
 	r.asDelivered = delivery.Capture(msg)
 
 	succeeded := false
@@ -208,7 +218,7 @@ type txRunner struct {
 	*unitOfWork
 	ctx         context.Context
 	msg         *message.Message
-	member      *member // nil unless the message has waited in a queue
+	queued      queuedMessage // nil unless the message has waited in a queue
 	next        message.HandlerFunc
 	asDelivered delivery.Snapshot
 
@@ -237,10 +247,10 @@ func (r *txRunner) runWithConflictRetries() error {
 	var beginCtx context.Context
 	var options []uow.Option
 	if r.runsHandler {
-		beginCtx = r.cfg.poolRequest(r.ctx, r.cfg.Consumer(r.msg))
-		options = r.cfg.txOptions()
+		beginCtx = r.poolRequest(r.ctx, r.cfg.Consumer(r.msg))
+		options = r.txOptions()
 	} else {
-		// The short transactions of leased mode run no handler, so the pool's limit does not apply to them.
+		// Bookkeeping transactions run no handler, so the pool's limit does not apply to them.
 		beginCtx = txmark.OutsideTransaction(r.ctx)
 	}
 
@@ -283,8 +293,8 @@ func (r *txRunner) runInTx(ctx context.Context) (err error) {
 	isFirstRunOfHandler := r.runsHandler && r.runs == 0
 	if hasDeadline && isFirstRunOfHandler {
 		waitingSince := r.beganAt
-		if r.member != nil {
-			waitingSince = r.member.queuedAt
+		if r.queued != nil {
+			waitingSince = r.queued.QueuedAt()
 		}
 		if r.startGuard.isTooLate(r.msg.UUID, waitingSince, deadline) {
 			return errTooLateToStart
@@ -318,7 +328,7 @@ func (r *txRunner) prepareRerun() {
 		return
 	}
 
-	fields := r.logFields(r.msg).Add(watermill.LogFields{"error": inbox.Clean(r.lastConflict.Error(), shortErrorLength)})
+	fields := r.logFields(r.msg).Add(watermill.LogFields{"error": inbox.Clean(r.lastConflict.Error(), pipeline.ShortErrorLength)})
 	line := withDeadlockRemedy(logTransactionConflict, r.lastConflict)
 	line.LogRepeating(r.cfg.Logger, r.lastConflict, fields)
 }
@@ -349,7 +359,7 @@ func (r *txRunner) awaitRetry(err error) error {
 
 	canceled := ctx.Err() != nil // read once, so that the checks below agree
 	if canceled && !handlerRan {
-		return r.cfg.reportExpiredBeforeStart(r.work, msg, "before the transaction began", err)
+		return r.reportExpiredBeforeStart(msg, "before the transaction began", err)
 	}
 	if inFlight {
 		// Delay the nack, or the broker would redeliver the message in a tight loop.
@@ -405,9 +415,9 @@ func (r *txRunner) backOffIfOutage(err error, handlerRan bool) error {
 // awaitTimeout waits for the deadline of a message that has too little time left to start; see [lateStartGuard].
 // The message then times out like any other that is waiting for a transaction.
 func (r *txRunner) awaitTimeout() {
-	if r.member != nil && r.member.unblockLeader != nil {
-		// The leader of a batch waits for this message. Let it continue, or the queued messages would time out too.
-		r.member.unblockLeader()
+	// The messages behind this one in its queue would otherwise time out too.
+	if r.queued != nil {
+		r.queued.UnblockQueue()
 	}
 
 	// The deadline normally cancels r.ctx, which ends the sleep. The extra second lets that cancellation come first.

@@ -84,11 +84,12 @@ func (d *lateStartGuard) recordRun(id string, queuedAt, began, deadline time.Tim
 	}
 }
 
-// recordSharedRun notes a run in the transaction of a batch or in a shared transaction. It passes no ID, so an
-// overrun is not remembered for the message.
-func (d *lateStartGuard) recordSharedRun(m *member, began time.Time) {
-	if deadline, hasDeadline := deadlineOf(m.ctx, m.msg); hasDeadline {
+// recordOtherRun notes a run of the handler that has just ended in a transaction that u has not begun, so that u learns
+// how long the handler takes. ctx is the context of the delivery, which has waited from queuedAt until began. An overrun
+// is not remembered for the message.
+func (u *unitOfWork) recordOtherRun(ctx context.Context, msg *message.Message, queuedAt, began time.Time) {
+	if deadline, hasDeadline := deadlineOf(ctx, msg); hasDeadline {
 		const noID = ""
-		d.recordRun(noID, m.queuedAt, began, deadline)
+		u.startGuard.recordRun(noID, queuedAt, began, deadline)
 	}
 }

@@ -24,14 +24,17 @@ import (
 // This file runs a handler in a joined transaction: one in which a subscriber, such as watermill-sql's, delivers
 // the message, and which that subscriber commits. See [UnitOfWorkConfig.Joiner].
 
-// errRolledBack says that the joined transaction was rolled back. [Abandoned] acks such a delivery.
-var errRolledBack = pipeline.ErrRolledBack
-
 // unusableTxError marks a delivery whose handler has made the joined transaction unusable, for example by
 // rolling it back. The redelivery waits for a backoff.
 type unusableTxError struct{ error }
 
 func (e unusableTxError) Unwrap() error { return e.error }
+
+// unusableTx marks err as the error of a handler that has made its joined transaction unusable.
+func unusableTx(err error) error { return unusableTxError{err} }
+
+// isUnusableTx reports whether err has the mark of [unusableTx].
+func isUnusableTx(err error) bool { return errors.As(err, new(unusableTxError)) }
 
 // Abandoned is a middleware that acks a delivery after the subscriber's transaction, which the
 // handler had joined, was rolled back. See [UnitOfWorkConfig.Joiner].
@@ -44,7 +47,7 @@ func (e unusableTxError) Unwrap() error { return e.error }
 func Abandoned(next message.HandlerFunc) message.HandlerFunc {
 	return func(msg *message.Message) ([]*message.Message, error) {
 		produced, err := next(msg)
-		if errors.Is(err, errRolledBack) {
+		if errors.Is(err, pipeline.ErrRolledBack) {
 			return nil, nil
 		}
 		return produced, err
@@ -101,7 +104,7 @@ func (u *unitOfWork) handleJoined(
 	}()
 
 	ran := false
-	request := u.cfg.poolRequest(workCtx, u.cfg.Consumer(msg))
+	request := u.poolRequest(workCtx, u.cfg.Consumer(msg))
 	err = u.work.Join(request, joined, func(ctx context.Context) error {
 		ran = true
 		if err := u.checkJoinedIsolation(ctx); err != nil {
@@ -119,7 +122,7 @@ func (u *unitOfWork) handleJoined(
 	// The timer's rollback also undoes a run that has succeeded since, so this check comes first.
 	if rolledBack := stopRollback(); rolledBack {
 		return nil, fmt.Errorf("%w: the handler kept running after its context was canceled: %w",
-			deadlineError(ctx, ran, err), errRolledBack)
+			deadlineError(ctx, ran, err), pipeline.ErrRolledBack)
 	}
 
 	if err == nil {
@@ -152,7 +155,7 @@ func (u *unitOfWork) handleJoined(
 	case u.leavesTxUnusable(err):
 		err = u.rollBack(msg, joined, ran, err)
 		if ran {
-			err = unusableTxError{err}
+			err = unusableTx(err)
 		}
 		return nil, err
 
@@ -279,21 +282,21 @@ func (u *unitOfWork) leavesTxUnusable(err error) bool {
 // rollBack rolls back the whole joined transaction, including the subscriber's own writes in it. If the subscriber
 // fetched more messages in that transaction, each of them then fails before its handler runs (ran is false). Those
 // failures are logged at debug level, so that one rollback produces one warning. The returned error wraps
-// errRolledBack, unless the subscriber offers no rollback.
+// pipeline.ErrRolledBack, unless the subscriber offers no rollback.
 func (u *unitOfWork) rollBack(msg *message.Message, joined uow.Joined, ran bool, cause error) error {
 	if joined.Abandon == nil {
 		return fmt.Errorf("%w: the joined transaction is unusable; the subscriber must begin a new transaction: %w", inbox.ErrInterrupted, cause)
 	}
 
 	_ = joined.Abandon() // fails only if the transaction has already ended
-	fields := u.logFields(msg).Add(watermill.LogFields{"err": inbox.Clean(cause.Error(), shortErrorLength)})
+	fields := u.logFields(msg).Add(watermill.LogFields{"err": inbox.Clean(cause.Error(), pipeline.ShortErrorLength)})
 	if ran {
 		withDeadlockRemedy(logJoinedRolledBack, cause).LogRepeating(u.cfg.Logger, cause, fields)
 	} else {
 		logJoinedNotHandled.Log(u.cfg.Logger, fields)
 	}
 
-	return fmt.Errorf("%w: %w: %w", inbox.ErrInterrupted, errRolledBack, cause)
+	return fmt.Errorf("%w: %w: %w", inbox.ErrInterrupted, pipeline.ErrRolledBack, cause)
 }
 
 // rollBackAt schedules a rollback of the joined transaction for the given time, shortly before the

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill"
@@ -13,39 +14,29 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/txmark"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file connects handler transactions to package connpool, which limits how many are open, and reports
-// stalled transactions back to the logger.
+// txLimit subjects the transactions of one stage to the pool's limit. It implements [connpool.Reporter], and must not
+// be copied after its first use.
+type txLimit struct {
+	Logger watermill.LoggerAdapter
 
-// poolRequest returns the context with which to begin a handler transaction, so that the pool's limit applies to it.
-// Any transaction that ctx carries is removed, so that a new one begins.
-//
-// members are the messages that share the transaction, if there are several. The request gets their contexts, because
-// the cancellation of any of them ends the wait for the limit.
-func (c *UnitOfWorkConfig) poolRequest(ctx context.Context, consumer string, members ...*member) *connpool.Request {
-	r := &connpool.Request{
-		Context:  txmark.Remove(ctx),
-		Spare:    c.SpareConnections,
-		Consumer: consumer,
-		Reporter: (*poolReporter)(c),
-		Members:  make([]context.Context, len(members)),
-	}
-	for i, m := range members {
-		r.Members[i] = m.ctx
-	}
-	return r
+	weakIsolationLogged sync.Map // the consumers for which a weak isolation level was logged
 }
 
-// poolReporter implements [connpool.Reporter]. It is a separate type, so that its methods do not become exported
-// methods of UnitOfWorkConfig.
-type poolReporter UnitOfWorkConfig
+// Request returns the context with which to begin a transaction of consumer that leaves spare connections free. Any
+// transaction that ctx carries is removed, so that a new one begins.
+//
+// members are the contexts of the messages that share the transaction, if there are several. The cancellation of any of
+// them ends the wait for the limit.
+func (r *txLimit) Request(ctx context.Context, consumer string, spare int, members ...context.Context) *connpool.Request {
+	return &connpool.Request{Context: txmark.Remove(ctx), Spare: spare, Consumer: consumer, Reporter: r, Members: members}
+}
 
 var errPoolExhausted = errors.New("all connections are in use, and no handler transaction is making progress")
 
 // ReportStall logs the stall with its likely cause and the fix.
-func (r *poolReporter) ReportStall(s connpool.Stall) {
+func (r *txLimit) ReportStall(s connpool.Stall) {
 	fields := watermill.LogFields{
 		"consumers":            strings.Join(s.Consumers, ", "),
 		"stalled_for":          s.Duration.Round(time.Second).String(),
@@ -82,17 +73,9 @@ func (r *poolReporter) ReportStall(s connpool.Stall) {
 	logHandlersStalled.Log(r.Logger, fields)
 }
 
-// txOptions returns the options with which to begin a handler transaction: the isolation level, if one is configured.
-func (c *UnitOfWorkConfig) txOptions() []uow.Option {
-	if c.Isolation != sql.LevelDefault {
-		return []uow.Option{uow.At(c.Isolation)}
-	}
-	return nil
-}
-
 // ReportWeakIsolation logs, once per consumer, that a handler has asked for a stricter level than it has.
 // It reports whether the application has accepted that.
-func (r *poolReporter) ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) (accepted bool) {
+func (r *txLimit) ReportWeakIsolation(consumer string, asked, got sql.IsolationLevel) (accepted bool) {
 	fields := watermill.LogFields{"consumer": consumer, "asked": asked.String(), "level": got.String()}
 	if _, logged := r.weakIsolationLogged.LoadOrStore(consumer, true); !logged {
 		logIsolationIgnored.Log(r.Logger, fields)
@@ -101,6 +84,6 @@ func (r *poolReporter) ReportWeakIsolation(consumer string, asked, got sql.Isola
 }
 
 // Report logs a warning about the database calls of a handler.
-func (r *poolReporter) Report(line logline.Advisory, fields map[string]any) {
+func (r *txLimit) Report(line logline.Advisory, fields map[string]any) {
 	line.Log(r.Logger, fields)
 }

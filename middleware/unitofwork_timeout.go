@@ -66,8 +66,8 @@ func (w *timeoutWatch) excuseIfOutage(err error) error {
 	return interruptedByOutage(err)
 }
 
-// excuseLeasedIfOutage is like [timeoutWatch.excuseIfOutage] for a leased handler, but also covers a timeout that the
-// handler has set itself. The handler has no transaction whose failure would reveal an outage.
+// excuseLeasedIfOutage is like [timeoutWatch.excuseIfOutage] for a handler that has no transaction, whose failure would
+// reveal an outage. It therefore also covers a timeout that the handler has set itself.
 func (u *unitOfWork) excuseLeasedIfOutage(ctx context.Context, watch *timeoutWatch, err error) error {
 	// The run's own context has ended, so the watch knows whether the database was reachable at that moment.
 	if ctx.Err() != nil {

@@ -55,8 +55,9 @@ type Delivery struct {
 
 	enclosesMiddlewares atomic.Bool // see EnclosingIn
 	abandonedBy         atomic.Pointer[AbandonedError]
-	halt                atomic.Pointer[Halt] // see Halt
-	compensation        compensation         // see ChecksHookRecords
+	halt                atomic.Pointer[Halt]      // see Halt
+	conflict            atomic.Pointer[inbox.Key] // see RecordConflict
+	compensation        compensation              // see ChecksHookRecords
 
 	rehearsal atomic.Pointer[Rehearsal] // set only by package routertest
 

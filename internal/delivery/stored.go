@@ -9,6 +9,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
@@ -88,6 +89,25 @@ type LeaseStarter interface {
 	// NotRenewed returns a channel that receives a value when a renewal of the lease has skipped the row. Either the
 	// lease is lost, or a transaction had merely locked the row. Another call of Start tells which.
 	NotRenewed() <-chan struct{}
+}
+
+// LeaseQueryTimeout limits one try to release or check a lease.
+const LeaseQueryTimeout = 5 * time.Second
+
+// IsClaimLost reports whether the store confirms that an inbox subscriber has lost its lease. claim may be nil.
+// d is the duration of the lease, which [connpool.ForLease] needs to get a connection in time.
+func IsClaimLost(ctx context.Context, claim inbox.Claim, d time.Duration) bool {
+	starter, ok := claim.(LeaseStarter)
+	if !ok {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(connpool.ForLease(ctx, d), LeaseQueryTimeout)
+	defer cancel()
+
+	// Start also records that the handler has started. It already has, so the call only serves as a check here. An
+	// error confirms nothing.
+	outcome, err := starter.Start(ctx)
+	return err == nil && outcome != inbox.Fresh
 }
 
 // MinExpiredLeases is the lowest number of expired leases that makes a message dead. If one message crashes the
