@@ -15,6 +15,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
@@ -25,7 +26,7 @@ func (b *bench) withAttempts(cfg middleware.AttemptsConfig, handler message.NoPu
 	b.cfg.Consumer = consumerNamed("consumer")
 	cfg.InboxConfig = b.cfg
 	retry := wm.Retry{MaxRetries: 2, ShouldRetry: middleware.ShouldRetry}
-	return middleware.Attempts(b.store, cfg)(retry.Middleware(middleware.Recover(b.withInbox(withoutOutput(handler)))))
+	return middleware.Attempts(b.store, cfg)(retry.Middleware(failure.Recover(b.withInbox(withoutOutput(handler)))))
 }
 
 // dead returns the dead messages, each formatted as "ID attempts error".
@@ -118,8 +119,8 @@ func TestB6_PermanentFailureIsDeadAtOnce(t *testing.T) {
 	t.Run("Permanent wraps an error", func(t *testing.T) {
 		require.NoError(t, middleware.Permanent(nil))
 		require.ErrorIs(t, middleware.Permanent(errPlanned), errPlanned)
-		require.True(t, middleware.IsPermanent(middleware.Permanent(errPlanned)))
-		require.False(t, middleware.IsPermanent(errPlanned))
+		require.True(t, failure.IsPermanent(middleware.Permanent(errPlanned)))
+		require.False(t, failure.IsPermanent(errPlanned))
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
@@ -39,7 +40,7 @@ func TestA5_PoisonMessageFailsAlone(t *testing.T) {
 				}
 				return nil, nil
 			}
-			h := middleware.Recover(b.handler(failPoison))
+			h := failure.Recover(b.handler(failPoison))
 
 			results := b.deliver(t, h, "a", "poison", "b", "c")
 			if name != "ends its goroutine" { // after Goexit, the call returns no result
@@ -222,7 +223,7 @@ func TestA5_PoisonMessageWithoutAnInbox(t *testing.T) {
 // A5: the batch function may filter its slice in place. The nil elements that this leaves do not fail any message.
 func TestA5_BatchFunctionThatFiltersInPlace(t *testing.T) {
 	b := newBatchesOf(t, 3)
-	h := middleware.Recover(b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
+	h := failure.Recover(b.handler(func(_ context.Context, messages []*message.Message) ([]*message.Message, error) {
 		_ = slices.DeleteFunc(messages, func(msg *message.Message) bool { return msg.UUID == "of no interest" })
 		return nil, nil
 	}))
@@ -244,7 +245,7 @@ func TestA5_NamedFailuresThatArePermanent(t *testing.T) {
 	})
 
 	results := b.deliver(t, h, "bad", "good")
-	require.True(t, middleware.IsPermanent(results[0]))
+	require.True(t, failure.IsPermanent(results[0]))
 	require.ErrorIs(t, results[0], errPlanned)
 	require.NoError(t, results[1])
 }

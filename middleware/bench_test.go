@@ -11,6 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/tracing"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
@@ -66,7 +68,7 @@ func benchmarked(work *uow.UnitOfWork, store middleware.InboxStore) message.Hand
 	cfg := fixedConsumer
 	once := middleware.Inbox(store, cfg)
 	handler := func(*message.Message) ([]*message.Message, error) { return nil, nil }
-	return middleware.Telemetry(cfg)(middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(once(handler)))
+	return tracing.Spans(inboxkey.Config(cfg))(middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(once(handler)))
 }
 
 func deliverBenchmarked(b *testing.B, handler message.HandlerFunc, msg *message.Message) {

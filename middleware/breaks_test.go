@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -106,7 +107,7 @@ func TestA19_TimeoutBeforeTheTransactionBegan(t *testing.T) {
 	busy, err := b.db.Conn(t.Context())
 	require.NoError(t, err)
 
-	handler := middleware.Recover(wm.Timeout(time.Millisecond)(b.withInbox(withoutOutput(mustNotRun(t)))))
+	handler := failure.Recover(wm.Timeout(time.Millisecond)(b.withInbox(withoutOutput(mustNotRun(t)))))
 	err = call(t, handler, "m")
 	require.NoError(t, busy.Close())
 
@@ -115,7 +116,7 @@ func TestA19_TimeoutBeforeTheTransactionBegan(t *testing.T) {
 
 func TestA5_GoexitNacks(t *testing.T) {
 	b := newBench(t)
-	handler := middleware.Interrupted(middleware.Recover(b.withInbox(withoutOutput(func(*message.Message) error {
+	handler := middleware.Interrupted(failure.Recover(b.withInbox(withoutOutput(func(*message.Message) error {
 		runtime.Goexit()
 		return nil
 	}))))

@@ -14,6 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/db/connpool"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/single"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/dbsettings"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 )
@@ -34,7 +36,7 @@ type chainDatabaseCheck struct {
 }
 
 func newChainDatabaseCheck(cfg ChainConfig, attempts pipeline.Attempts) *chainDatabaseCheck {
-	cfg.Transaction.setDefaults()
+	(*single.TxConfig)(&cfg.Transaction).SetDefaults()
 	return &chainDatabaseCheck{cfg: cfg, attempts: attempts, semaphore: make(chan struct{}, 1)}
 }
 
@@ -146,7 +148,7 @@ func (c *chainDatabaseCheck) isOutage(err error) bool {
 func (c *chainDatabaseCheck) logHeld(msg *message.Message, delay time.Duration, err error) {
 	line := logDatabaseRejected
 	if c.isOutage(err) {
-		line = logDatabaseUnavailable
+		line = failure.LogDatabaseUnavailable
 	}
 
 	line.LogRepeating(c.cfg.Transaction.Logger, err, watermill.LogFields{

@@ -13,6 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/attempts"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
@@ -119,7 +120,7 @@ func TestA28_B14_HandlerWithRetryInsideRunsOnceAndIsNotCompensated(t *testing.T)
 		return writeEffect(msg)
 	}, retryOnce)
 
-	for range middleware.DefaultAttempts - 1 {
+	for range attempts.DefaultMax - 1 {
 		require.ErrorContains(t, call(t, handler, "m"), insideTransaction)
 	}
 	require.NoError(t, call(t, handler, "m"))

@@ -17,6 +17,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/attempts"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -64,7 +66,7 @@ func TestB6_ChainLeavesADeadMessage(t *testing.T) {
 		return errors.Join(writeEffect(msg), errPlanned)
 	}, b.fullChain(t)...)
 
-	for range middleware.DefaultAttempts - 1 {
+	for range attempts.DefaultMax - 1 {
 		s.requireNacked(t, "m")
 	}
 
@@ -280,7 +282,7 @@ func TestD4_FaultsOfAChain(t *testing.T) {
 			UnitOfWork:      testdb.New(t).Work,
 			Inbox:           inboxstore.New(testdb.New(t).Work),
 			Outbox:          outboxstore.New(testdb.New(t).Work),
-			Application:     []message.HandlerMiddleware{middleware.Recover, nil},
+			Application:     []message.HandlerMiddleware{failure.Recover, nil},
 			DeadLetterTopic: "dead",
 			Retry:           middleware.RetryConfig{Tries: -1, Interval: -time.Second},
 			Policy:          middleware.RetryPolicy{MaxAttempts: 2, Pauses: []time.Duration{time.Second, 0}, Hold: -1},

@@ -46,7 +46,7 @@
 //   - [Outbox] inserts the messages that the handler returns into the outbox.
 //   - [Retry] retries a failed handler in the process.
 //   - [Attempts] counts failed deliveries, applies a backoff schedule and stores dead letters in
-//     the inbox. [DeadLetter] publishes failed messages to a dead-letter topic instead.
+//     the inbox.
 //
 // Each of the following replaces UnitOfWork, Inbox and Outbox:
 //
@@ -55,8 +55,9 @@
 //   - [Leased] runs a handler outside any transaction, for example to call a remote service.
 //
 // [Chain] does not support these three. Use a separate router, and wrap the handler function. Add
-// the other middlewares that you need in this order, outermost first: [Telemetry], [Attempts],
-// [DeadLetter], [Interrupted], [Retry], [ShortErrors], [Recover], and then your own.
+// the other middlewares that you need in this order, outermost first: [Attempts], [Interrupted],
+// [Retry], Watermill's Recoverer, and then your own. For a dead-letter topic, add Watermill's
+// PoisonQueueWithFilter with [ShouldDeadLetter] after Attempts.
 //
 // On such a router, msg.Ack takes effect before the commit, and an error reply of package requestreply
 // does not roll back the handler's writes. The reply is published. So are the handler's other messages,
@@ -69,13 +70,5 @@
 // interfaces only by embedding a store; see docs/behavior/middlewares-and-wrappers.md#store-wrappers.
 package middleware
 
-// Where to start reading
-//
-// The files follow the message flow in ARCHITECTURE.md. A file whose name extends another's belongs to that stage.
-//
-//   - A successful delivery passes telemetry.go, attempts.go, retry.go, errors.go, inbox_lookup.go, unitofwork.go,
-//     inbox.go and outbox.go, in that order. chain.go assembles these stages.
-//   - For a failure, read attempts_executor.go, and then attempts_decision.go, attempts_executor_failure.go and
-//     attempts_writer.go. policy.go classifies errors and computes backoffs.
-//   - shared.go, batch.go and leased.go are the other handler modes. The first two use queue.go, and the last complete.go.
-//   - logs.go declares the log lines.
+// This package declares what applications see, and chain.go assembles the stages for a plain router. The stages
+// themselves are in internal/stage; start with package single there.

@@ -1,93 +1,83 @@
 package middleware
 
 import (
-	"context"
-	"errors"
-	"fmt"
+	"time"
 
-	"github.com/ThreeDotsLabs/watermill"
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/ThreeDotsLabs/watermill/message/router/middleware"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 )
 
-// This file has the middlewares and helpers that turn the ways in which a handler can fail, such as a panic,
-// a nack or a cancellation, into errors that the outer stages can classify, log and store.
-
-// countErrorsAsAttempts is a middleware that makes the handler's errors count as attempts. A handler can get a
-// transient error from its own calls, such as inbox.ErrInFlight from Erase. The outer stages would take that error for
-// their own, and redeliver the message indefinitely. Only errors that a stage has marked with
-// [pipeline.MarkAsLibraryError] stay transient.
-func countErrorsAsAttempts(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		produced, err := next(msg)
-		return produced, pipeline.CountAsAttemptUnlessLibraryError(err)
-	}
-}
-
-// errorOrNack returns the error of a run whose handler has returned err. A run that has nacked msg fails even
-// if err is nil.
-func errorOrNack(msg *message.Message, err error) error {
-	if err != nil {
-		return withReadableText(err)
-	}
-
-	if isNacked(msg) {
-		return pipeline.ErrNacked
-	}
-	return nil
-}
-
-func isNacked(msg *message.Message) bool {
-	select {
-	case <-msg.Nacked():
-		return true
-	default:
-		return false
-	}
-}
-
-// withReadableText replaces an error whose Error method panics, such as a typed nil pointer, so that the
-// error can be logged and stored.
-func withReadableText(err error) (readable error) {
-	defer func() {
-		if recover() != nil {
-			readable = fmt.Errorf("the handler returned an error of type %T whose Error method panics; on success, return nil instead of a typed nil pointer", err)
-		}
-	}()
-
-	_ = err.Error() // called only to see whether it panics
-	return err
-}
-
-// reportExpiredBeforeStart returns the error for a delivery whose context was canceled before its handler started. The
-// argument when completes the error's text, and says what the delivery was waiting for.
+// Permanent marks err as an error that no retry can fix. A message that fails with it is
+// dead-lettered immediately, without retries.
 //
-// That error counts no attempt, so a message that times out on every redelivery could go unnoticed. After a timeout,
-// reportExpiredBeforeStart therefore logs the message's ID, and counts the timeout in the activity that the console
-// shows. It sets FailureLogged, so that the outer stages do not log the failure again.
-func (u *unitOfWork) reportExpiredBeforeStart(msg *message.Message, when string, err error) error {
-	err = fmt.Errorf("%w %s: %w", inbox.ErrInterrupted, when, err)
-	if !errors.Is(msg.Context().Err(), context.DeadlineExceeded) {
+// The result has the same text as err and matches it in [errors.Is]. Permanent(nil) returns nil.
+func Permanent(err error) error {
+	return failure.Permanent(err)
+}
+
+// RetryIn returns err with the request to retry its message after d, instead of after the usual backoff.
+//
+// The result has the same text as err and matches it in [errors.Is]. RetryIn returns nil if err is nil, and err itself
+// unless d is positive.
+func RetryIn(d time.Duration, err error) error {
+	if err == nil || d <= 0 {
 		return err
 	}
+	return delivery.RetryRequest{Err: err, Delay: d}
+}
 
-	err = fmt.Errorf("%w; the timeout starts when the message is delivered, so raise it or reduce the number of messages in flight", err)
-	activity.RecordTimeout(u.work, u.cfg.Consumer(msg))
-
-	if d := delivery.OfMessage(msg); d != nil {
-		d.FailureLogged.Store(true)
+// PauseFor returns err with the request to pause the handler's consumer on all replicas, as after HTTP 429. d is
+// limited to between a second and an hour. A longer pause stays in effect.
+//
+// The message has failed, and its attempts are counted as for [RetryIn]. The messages that wait for the end of the pause
+// use none. A pause needs the inbox store of package router or [Chain]. Without one, or if the pause cannot be stored,
+// PauseFor behaves like RetryIn.
+//
+// The result has the same text as err and matches it in [errors.Is]. PauseFor returns nil if err is nil.
+func PauseFor(d time.Duration, err error) error {
+	if err == nil {
+		return nil
 	}
 
-	logTimedOutInQueue.LogRepeating(u.cfg.Logger, err, watermill.LogFields{
-		"message_uuid": inbox.Clean(msg.UUID, inbox.MaxID),
-		"consumer":     u.cfg.Consumer(msg),
-	})
-	return err
+	d = min(max(d, time.Second), time.Hour)
+	return delivery.RetryRequest{Err: err, Delay: d, PausesConsumer: true}
+}
+
+// RetryAfter returns the retry delay that err requests through [RetryIn], [PauseFor] or a
+// backoff.RetryAfterError, or 0 if it requests none.
+func RetryAfter(err error) time.Duration {
+	return failure.RetryAfter(err)
+}
+
+// ShouldRetry reports whether a failure should be retried in the process. It can be used as the
+// ShouldRetry function of Watermill's Retry middleware.
+//
+// It returns false for [inbox.Transient] errors, after which the broker redelivers the message. It
+// also returns false for errors that no retry can fix: a [Permanent] error, an invalid message ID
+// or key, a message that cannot be decoded, or an expired ack deadline.
+func ShouldRetry(params middleware.RetryParams) bool {
+	return failure.ShouldRetry(params.Err)
+}
+
+// ShouldDeadLetter reports whether a message that failed with err belongs in the dead-letter topic.
+// It can be used as the filter of Watermill's PoisonQueueWithFilter.
+//
+// It returns false for [inbox.Transient] errors, and if the handler has exceeded the subscriber's
+// ack deadline. After that deadline, the broker redelivers the message even if it is acked, so
+// every delivery would add a copy to the dead-letter topic.
+//
+// It also returns false at shutdown. That includes an unwrapped context.Canceled from a middleware,
+// because Watermill's Retry returns it in place of the handler's error.
+//
+// A poison queue sees only the error. Set the ShouldRetry field of Watermill's Retry to [ShouldRetry],
+// so that Retry does not replace a database outage with a timeout. A circuit breaker's rejections
+// reach a poison queue outside the breaker even during an outage. [ChainConfig.DeadLetterTopic] has
+// neither limit.
+func ShouldDeadLetter(err error) bool {
+	return failure.ShouldDeadLetter(err)
 }
 
 // Interrupted is a middleware that wraps a failure in [inbox.ErrInterrupted] if the delivery's
@@ -98,62 +88,11 @@ func (u *unitOfWork) reportExpiredBeforeStart(msg *message.Message, when string,
 //   - with package router, a handler that exceeds its subscriber's ack deadline, unless a consumer pause
 //     or a nacked delivery has used part of that deadline
 //
-// Place Interrupted inside [DeadLetter] and outside the retry middleware, which returns a bare
+// Place Interrupted inside [Attempts] and outside the retry middleware, which returns a bare
 // context.Canceled if the context is canceled during its backoff.
 //
 // Interrupted also nacks the message if the handler calls runtime.Goexit, because Watermill would
 // neither ack nor nack it.
 func Interrupted(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		ctx := msg.Context()
-		returned := false
-		defer func() {
-			if !returned {
-				msg.Nack()
-			}
-		}()
-
-		produced, err := next(msg)
-		returned = true
-
-		if err == nil {
-			return produced, nil
-		}
-		if ctx.Err() == nil {
-			return produced, err
-		}
-
-		// A transient error already counts as no attempt, and ErrAckDeadline must remain an ordinary failure.
-		alreadyClassified := inbox.Transient(err) || errors.Is(err, delivery.ErrAckDeadline)
-		if alreadyClassified {
-			return produced, err
-		}
-		return nil, pipeline.ErrorOfCanceledDelivery(delivery.FromContext(ctx), err)
-	}
-}
-
-// isPaused reports whether the handler was not started because its consumer is paused.
-func isPaused(err error) bool { return err != nil && errors.Is(err, delivery.ErrPaused) }
-
-// Recover is a middleware that converts a panic into an error, so that the message is retried and
-// dead-lettered like any other failure. Place it outside [UnitOfWork], which rolls back as the
-// panic unwinds.
-func Recover(next message.HandlerFunc) message.HandlerFunc {
-	next = middleware.Recoverer(next)
-	return func(msg *message.Message) ([]*message.Message, error) {
-		ctx := msg.Context()
-		produced, err := next(msg)
-		msg.SetContext(ctx) // a panic can keep a middleware from restoring the context
-		return produced, err
-	}
-}
-
-// ShortErrors is a middleware that truncates error texts to 1 KiB and makes them
-// valid UTF-8. The texts appear in logs and in a header of dead-lettered messages. [errors.Is] and
-// [errors.As] still match the original error.
-func ShortErrors(next message.HandlerFunc) message.HandlerFunc {
-	return func(msg *message.Message) ([]*message.Message, error) {
-		produced, err := next(msg)
-		return produced, pipeline.ShortenError(err)
-	}
+	return failure.Interrupted(next)
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -32,7 +32,7 @@ func endsTransaction(t *testing.T, end func(*sql.Tx) error, result error) messag
 func TestA9_HandlerCommitsAndSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		s := startRouter(t, endsTransaction(t, (*sql.Tx).Commit, nil), b.chain(middleware.Recover)...)
+		s := startRouter(t, endsTransaction(t, (*sql.Tx).Commit, nil), b.chain(failure.Recover)...)
 
 		s.requireAcked(t, "m")
 		s.requireAcked(t, "m")
@@ -48,7 +48,7 @@ func TestA9_HandlerCommitsAndSucceeds(t *testing.T) {
 func TestA9_HandlerCommitsAndFails(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		s := startRouter(t, endsTransaction(t, (*sql.Tx).Commit, errPlanned), b.chain(middleware.Recover)...)
+		s := startRouter(t, endsTransaction(t, (*sql.Tx).Commit, errPlanned), b.chain(failure.Recover)...)
 
 		s.requireNacked(t, "m")
 		s.requireAcked(t, "m", "what was committed with the row would be done twice")
@@ -72,7 +72,7 @@ func TestA9_HandlerCommitsAndPanics(t *testing.T) {
 		s := startRouter(t, func(msg *message.Message) error {
 			_ = endsTransaction(t, (*sql.Tx).Commit, nil)(msg)
 			panic("planned")
-		}, b.chain(middleware.Recover)...)
+		}, b.chain(failure.Recover)...)
 
 		s.requireNacked(t, "m")
 		s.requireAcked(t, "m")
@@ -86,7 +86,7 @@ func TestA9_HandlerCommitsAndPanics(t *testing.T) {
 func TestA9_HandlerRollsBackAndSucceeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
-		s := startRouter(t, endsTransaction(t, (*sql.Tx).Rollback, nil), b.chain(middleware.Recover)...)
+		s := startRouter(t, endsTransaction(t, (*sql.Tx).Rollback, nil), b.chain(failure.Recover)...)
 
 		s.requireNacked(t, "m")
 		b.requireEffects(t)

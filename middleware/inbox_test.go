@@ -18,6 +18,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
@@ -134,7 +135,7 @@ func TestA5_FailedHandlerRunsAgain(t *testing.T) {
 		}
 
 		return nil
-	}, b.chain(middleware.Recover)...)
+	}, b.chain(failure.Recover)...)
 
 	for range failures {
 		s.requireNacked(t, "m")
@@ -156,7 +157,7 @@ func TestA5_PanicsLeaveNoConnectionOpen(t *testing.T) {
 			return err
 		}
 		panic(msg.UUID)
-	}, b.chain(middleware.Recover)...)
+	}, b.chain(failure.Recover)...)
 
 	for i := range 20 {
 		s.requireNacked(t, fmt.Sprint("bad", i))
@@ -304,7 +305,7 @@ func (b failingBuryStore) Bury(context.Context, inbox.Dead, delivery.Details) er
 func TestA11_PhantomIsNackedAndLeavesNothing(t *testing.T) {
 	b := newBench(t)
 	attempts := middleware.Attempts(b.store, middleware.AttemptsConfig{InboxConfig: b.cfg})
-	s := startRouter(t, mustNotRun(t), b.chain(attempts, middleware.Recover)...)
+	s := startRouter(t, mustNotRun(t), b.chain(attempts, failure.Recover)...)
 	for range 10 {
 		s.requireNacked(t, "")
 	}

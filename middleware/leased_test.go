@@ -15,6 +15,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
@@ -87,7 +88,7 @@ func TestA15_FailureFreesTheMessage(t *testing.T) {
 			{name: "panic", fail: func() error { panic(errPlanned) }},
 			{name: "context", fail: func() error { cancel(); return nil }},
 		} {
-			handler := middleware.Recover(b.withLease(withoutOutput(func(*message.Message) error {
+			handler := failure.Recover(b.withLease(withoutOutput(func(*message.Message) error {
 				return test.fail()
 			})))
 
@@ -390,7 +391,7 @@ func TestA15_B6_HandlerThatOutlastsItsTimeOut(t *testing.T) {
 		_, err := handler(message.NewMessageWithContext(ctx, "m1", nil))
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.False(t, inbox.Transient(err), "%v", err)
-		require.True(t, middleware.IsPermanent(err))
+		require.True(t, failure.IsPermanent(err))
 		b.requireRows(t)
 		b.requireSuccesses(t, "m1")
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -40,7 +41,7 @@ func TestD6_ShortErrorsFitIntoAHeader(t *testing.T) {
 	t.Run("a long error is shortened and cleaned", func(t *testing.T) {
 		long := fmt.Errorf("%s\x00\xff %w", strings.Repeat("\u20ac", 2000), errPlanned)
 
-		err := call(t, middleware.ShortErrors(returning(long)), "m")
+		err := call(t, failure.ShortErrors(returning(long)), "m")
 
 		require.LessOrEqual(t, len(err.Error()), 1024+len("…"))
 		require.True(t, utf8.ValidString(err.Error()))
@@ -49,7 +50,7 @@ func TestD6_ShortErrorsFitIntoAHeader(t *testing.T) {
 	})
 
 	t.Run("other results are unchanged", func(t *testing.T) {
-		require.NoError(t, call(t, middleware.ShortErrors(returning(nil)), "m"))
-		require.EqualError(t, call(t, middleware.ShortErrors(returning(errPlanned)), "m"), errPlanned.Error())
+		require.NoError(t, call(t, failure.ShortErrors(returning(nil)), "m"))
+		require.EqualError(t, call(t, failure.ShortErrors(returning(errPlanned)), "m"), errPlanned.Error())
 	})
 }

@@ -9,12 +9,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
 func TestA12_RecoverMakesPanicsErrors(t *testing.T) {
 	for _, value := range []any{"text", errPlanned, 42} {
-		err := call(t, middleware.Recover(func(msg *message.Message) ([]*message.Message, error) {
+		err := call(t, failure.Recover(func(msg *message.Message) ([]*message.Message, error) {
 			// An inner middleware may not restore the context after a panic.
 			msg.SetContext(context.Background())
 			panic(value)
@@ -23,7 +24,7 @@ func TestA12_RecoverMakesPanicsErrors(t *testing.T) {
 	}
 
 	produced := []*message.Message{message.NewMessage("produced", nil)}
-	handler := middleware.Recover(func(*message.Message) ([]*message.Message, error) { return produced, nil })
+	handler := failure.Recover(func(*message.Message) ([]*message.Message, error) { return produced, nil })
 	got, err := handler(message.NewMessage("m", nil))
 	require.NoError(t, err)
 	require.Equal(t, produced, got)

@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -17,7 +18,7 @@ func TestConflictWithoutAttemptsIsAPermanentError(t *testing.T) {
 
 	_, err := handler(message.NewMessageWithContext(t.Context(), "m", []byte("other")))
 
-	require.True(t, middleware.IsPermanent(err), err)
+	require.True(t, failure.IsPermanent(err), err)
 	require.ErrorContains(t, err, "a different message has this ID")
 	b.requireEffects(t, "m")
 }

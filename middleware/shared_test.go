@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -68,7 +69,7 @@ func gateMessage(t *testing.T, id string, open chan bool) *message.Message {
 // handler returns a handler that writes an effect for each message and then calls fn.
 func (s *sharing) handler(fn message.HandlerFunc) message.HandlerFunc {
 	shared := middleware.Shared(s.work, s.store, s.cfg)
-	return middleware.Recover(shared(func(msg *message.Message) ([]*message.Message, error) {
+	return failure.Recover(shared(func(msg *message.Message) ([]*message.Message, error) {
 		if waitIfGate(msg) {
 			return nil, errPlanned
 		}

@@ -17,9 +17,10 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/tracing"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
 // traces installs a recording tracer provider for the test. It sets the global provider, because the library uses it.
@@ -55,7 +56,7 @@ func TestC12_ConsumerSpanIsTheProducersChild(t *testing.T) {
 			return errPlanned
 		}
 		return writeEffect(msg)
-	}, append([]message.HandlerMiddleware{middleware.Telemetry(b.cfg)}, b.chain()...)...)
+	}, append([]message.HandlerMiddleware{tracing.Spans(inboxkey.Config(b.cfg))}, b.chain()...)...)
 
 	for _, id := range []string{"m", "m", "bad"} {
 		msg := message.NewMessage(id, []byte("secret"))

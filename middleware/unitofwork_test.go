@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -89,7 +90,7 @@ func TestA5_EndOfTheContextRollsBack(t *testing.T) {
 			<-msg.Context().Done()
 			return nil
 		}))
-		timeout := middleware.Recover(wm.Timeout(200 * time.Millisecond)(slow))
+		timeout := failure.Recover(wm.Timeout(200 * time.Millisecond)(slow))
 
 		err = call(t, timeout, "m")
 		require.ErrorIs(t, err, context.DeadlineExceeded)

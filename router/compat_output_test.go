@@ -108,7 +108,7 @@ func signOutput(next message.HandlerFunc) message.HandlerFunc { return next }
 
 func TestA10_MiddlewaresThatMissOutputAreRejectedAtStartup(t *testing.T) {
 	add := func(b *bench) *message.Handler {
-		b.AddMiddleware(middleware.Recover, wm.Recoverer, wm.Timeout(longTimeout), wm.Retry{}.Middleware)
+		b.AddMiddleware(middleware.Interrupted, wm.Recoverer, wm.Timeout(longTimeout), wm.Retry{}.Middleware)
 		return b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
 	}
 
@@ -184,11 +184,8 @@ func TestA10_MiddlewaresThatMissNothingAreNotReported(t *testing.T) {
 		},
 		"the library's": func(b *bench) {
 			cfg := middleware.InboxConfig{}
-			deadLetter, err := middleware.DeadLetter(b.broker, "dead", cfg)
-			require.NoError(t, err)
-
-			b.AddMiddleware(deadLetter, middleware.Telemetry(cfg), middleware.Retry(middleware.RetryConfig{}, cfg))
-			b.AddMiddleware(middleware.ShortErrors, middleware.Seen(b.inbox, cfg, nil), middleware.Outbox(b.outbox))
+			b.AddMiddleware(middleware.Attempts(b.inbox, middleware.AttemptsConfig{}), middleware.Retry(middleware.RetryConfig{}, cfg))
+			b.AddMiddleware(middleware.Interrupted, middleware.Seen(b.inbox, cfg, nil), middleware.Outbox(b.outbox))
 			b.AddHandler("h", "in", b.subscriber(), "out", nil, returnsMessage)
 		},
 	} {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/batch"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
@@ -28,7 +29,7 @@ func TestDocumentedRouterDefaults(t *testing.T) {
 	known.Add("router.Config", cfg)
 	// Without Batch, nothing is shared.
 	known.Add("router.SubscriberConfig", SubscriberConfig{Batch: 1, Lease: middleware.DefaultLease})
-	known.Add("router.BatchConfig", BatchConfig{MaxMessages: middleware.DefaultBatch})
+	known.Add("router.BatchConfig", BatchConfig{MaxMessages: batch.DefaultMaxMessages})
 	known.Add("router.Retry", cfg.Retry)
 	known.Add("router.Retention", cfg.Retention)
 

@@ -1,9 +1,9 @@
 package router
 
 import (
-	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/batch"
 )
 
 // rerunMiddlewaresAfterRollbacks makes the application's middlewares run again if the handler's messages share a
@@ -24,8 +24,7 @@ func (h *handler) rerunMiddlewaresAfterRollbacks() {
 	// Only an error can end a pass through the middlewares, because they may act on a success, as by deleting a stored
 	// payload. For that error, Watermill's PoisonQueue would publish healthy messages, its CircuitBreaker would open, and
 	// its Retry would call the handler with the used context.
-	shield := backend.Of(h.attemptsConfig()).ShieldFromRollbacks
-	err := introspect.WrapErrorDrivenMiddlewares(embeddedRouter(h.router), h.plan.spec.name, shield)
+	err := introspect.WrapErrorDrivenMiddlewares(embeddedRouter(h.router), h.plan.spec.name, batch.ShieldFromRollbacks)
 	logline.IfUnreadable(h.startupLogger(), err,
 		"After the rollback of a shared transaction or a batch, the handler runs again without the middlewares.")
 

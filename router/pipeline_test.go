@@ -58,8 +58,7 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 	require.Equal(t, slices.Compact(want), got)
 }
 
-// middlewaresOnStack returns the files and lines of the packages middleware and pipeline on the call stack, outermost
-// first.
+// middlewaresOnStack returns the files and lines of the stages on the call stack, outermost first.
 func middlewaresOnStack() (files []string) {
 	var callers [256]uintptr
 	frames := runtime.CallersFrames(callers[:runtime.Callers(0, callers[:])])
@@ -68,7 +67,7 @@ func middlewaresOnStack() (files []string) {
 		frame, more = frames.Next()
 		dir, file := path.Split(frame.File)
 
-		isStage := path.Base(dir) == "middleware" || path.Base(dir) == "pipeline"
+		isStage := path.Base(dir) == "middleware" || path.Base(dir) == "pipeline" || strings.Contains(dir, "/internal/stage/")
 		isWatermills := strings.HasSuffix(dir, "/message/router/middleware/")
 		if isStage && !isWatermills {
 			files = append(files, fmt.Sprint(file, ":", frame.Line))

@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/batch"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -115,7 +116,7 @@ func (r *Router) AddBatchHandler(
 	spec := handlerSpec{name: handlerName, topic: subscribeTopic, publishTopic: cfg.PublishTopic, batch: &cfg}
 
 	// A subscriber that supports it raises its in-flight limit, so that a batch can fill.
-	subscriber = forBatches(subscriber, cmp.Or(cfg.MaxMessages, middleware.DefaultBatch))
+	subscriber = forBatches(subscriber, cmp.Or(cfg.MaxMessages, batch.DefaultMaxMessages))
 	subscriber = r.register(spec, subscriber, fn != nil)
 
 	// The function that collects the batches needs the handler's plan, which exists only once the handler has

@@ -1,7 +1,7 @@
 package rabbitmq
 
 import (
-	"github.com/watermill-inbox/watermill-inbox/middleware"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/attempts"
 	"github.com/watermill-inbox/watermill-inbox/transport"
 )
 
@@ -24,7 +24,7 @@ func (s *Subscriber) properties(inFlight int) transport.Properties {
 	if inFlight == 1 {
 		p.Ordering = transport.OrderedByTopic
 	}
-	if s.DeadLetters(middleware.DefaultAttempts) {
+	if s.DeadLetters(attempts.DefaultMax) {
 		p.Nack = transport.NackDeadLetters
 	}
 	return p

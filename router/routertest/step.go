@@ -219,7 +219,7 @@ func (s *step) BeforeCommit(ctx context.Context) {
 
 // handlerStacks returns the stacks of the goroutines that are handling messages.
 //
-// It recognizes them by a frame of package middleware, whose stages surround every handler.
+// It recognizes them by a frame of the stages, which surround every handler.
 func handlerStacks() string {
 	buf := make([]byte, 1<<20) // runtime.Stack truncates what does not fit
 	const allGoroutines = true
@@ -227,7 +227,7 @@ func handlerStacks() string {
 
 	stacks := strings.Split(string(buf[:n]), "\n\n")
 	stacks = slices.DeleteFunc(stacks, func(stack string) bool {
-		return !strings.Contains(stack, introspect.ModulePath+"/middleware.")
+		return !strings.Contains(stack, introspect.ModulePath+"/internal/stage/")
 	})
 
 	return strings.Join(stacks, "\n\n")

@@ -9,8 +9,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/attempts"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/router/internal/throttled"
 )
 
@@ -77,7 +77,7 @@ func brokerOrderKey(msg *message.Message) string {
 	}
 
 	subscriber := broker.NamedSubscriber(message.SubscriberNameFromCtx(ctx))
-	if broker.Inspect(topic, middleware.DefaultAttempts, subscriber).Ordering == broker.Ordered {
+	if broker.Inspect(topic, attempts.DefaultMax, subscriber).Ordering == broker.Ordered {
 		return rowformat.TopicKey(topic)
 	}
 

@@ -25,9 +25,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/attempts"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
@@ -164,7 +165,7 @@ func TestAWSLimitsApplyToPublishEach(t *testing.T) {
 func TestAWSLimitsApplyToTheDeadLetterMiddleware(t *testing.T) {
 	t.Parallel()
 	s := newService(t, "sqs", transports["sqs"].start(t), time.Minute, 1)
-	deadLetter, err := middleware.DeadLetter(defaultSQSPublisher(t, s), s.topic, middleware.InboxConfig{Logger: quiet})
+	deadLetter, err := attempts.DeadLetter(defaultSQSPublisher(t, s), s.topic, inboxkey.Config{Logger: quiet})
 	require.NoError(t, err)
 	_, err = deadLetter(func(*message.Message) ([]*message.Message, error) { return nil, errPlanned })(withPayload("\xc8"))
 	assert.ErrorContains(t, err, "the payload is not valid UTF-8")

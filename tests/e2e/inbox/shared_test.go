@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -75,7 +76,7 @@ func TestA5_A21_OverlookedFailureIsItsMessagesOwn(t *testing.T) {
 			log := testlog.New()
 
 			inbox := middleware.InboxConfig{Consumer: racer.Consumer, Logger: log}
-			handler := middleware.Recover(middleware.Shared(db.Work, inboxstore.New(db.Work), middleware.SharedConfig{Inbox: inbox})(
+			handler := failure.Recover(middleware.Shared(db.Work, inboxstore.New(db.Work), middleware.SharedConfig{Inbox: inbox})(
 				func(msg *message.Message) ([]*message.Message, error) {
 					if strings.HasPrefix(msg.UUID, "overlooks") {
 						conn, err := db.Work.Conn(msg.Context())

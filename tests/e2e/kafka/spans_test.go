@@ -22,8 +22,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/tracing"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/kafka"
@@ -161,7 +162,7 @@ func TestC12_SpansDescribeTheRecordWithoutPackageRouter(t *testing.T) {
 
 	r, err := message.NewRouter(message.RouterConfig{}, s.log)
 	require.NoError(t, err)
-	r.AddMiddleware(middleware.Telemetry(middleware.InboxConfig{}))
+	r.AddMiddleware(tracing.Spans(inboxkey.Config{}))
 	r.AddConsumerHandler("c", s.Name, s.native(), succeed)
 	testutil.Run(t, r)
 
