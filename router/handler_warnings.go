@@ -128,7 +128,7 @@ func (r *Router) warnOfOutputMiddlewares(p *plan, logger watermill.LoggerAdapter
 		return
 	}
 
-	names, err := introspect.CustomMiddlewares(embeddedRouter(r), p.spec.name, message.NewRouter)
+	names, err := introspect.CustomMiddlewares(embeddedRouter(r), p.spec.name)
 	if err != nil {
 		line := broker.UnreadableWarning(err, "A middleware may expect the handler's returned messages, which it does not receive.")
 		line.Log(logger, p.subjectFields())

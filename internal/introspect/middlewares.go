@@ -11,22 +11,18 @@ import (
 )
 
 // Watermill's router has no accessor for its middlewares. This file reads its private list, and identifies each
-// middleware by the name and source file of its function.
+// middleware by the name of its function.
 
 // CustomMiddlewares returns the function names of the middlewares that a *message.Router applies to a handler, except
-// Watermill's and this library's. newRouter must be the function message.NewRouter. It is not called; its source file
-// locates the directory of Watermill's middlewares.
+// Watermill's and this library's.
 //
 // With an outbox, an outer middleware does not receive the messages that the handler returns. Package router lists
 // these names in its warning about that.
-func CustomMiddlewares(router any, handler string, newRouter any) (names []string, err error) {
-	messageDir := sourceDir(runtime.FuncForPC(reflect.ValueOf(newRouter).Pointer()))
-	builtInDir := messageDir + "/router/middleware"
-
+func CustomMiddlewares(router any, handler string) (names []string, err error) {
 	// The middlewares that could be read are returned together with an error.
 	list, err := readMiddlewares(router, handler)
 	for _, f := range list {
-		if f != nil && !isBuiltIn(f, builtInDir) {
+		if f != nil && !isBuiltIn(f) {
 			names = append(names, describeFunc(f))
 		}
 	}
@@ -108,31 +104,15 @@ func describeFunc(f *runtime.Func) string {
 	return fmt.Sprintf("%s (%s:%d)", name, path.Base(file), line)
 }
 
-// isBuiltIn reports whether f is a middleware of Watermill or of this library. dir holds the source files
-// of Watermill's middlewares.
-func isBuiltIn(f *runtime.Func, dir string) bool {
-	// The closure of an inlined constructor, such as Timeout, is named after its caller, but keeps its file.
+// isBuiltIn reports whether f is a middleware of Watermill or of this library.
+func isBuiltIn(f *runtime.Func) bool {
 	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||
 		isFromRouterPackage(f) ||
-		strings.HasPrefix(f.Name(), ModulePath+"/middleware.") ||
-		sourceDir(f) == dir ||
-		sourceDir(f) == libraryMiddlewareDir()
-}
-
-// libraryMiddlewareDir returns the directory of the source files of this library's package middleware.
-func libraryMiddlewareDir() string {
-	_, thisFile, _, _ := runtime.Caller(0)
-	return path.Join(path.Dir(thisFile), "../../middleware")
+		strings.HasPrefix(f.Name(), ModulePath+"/middleware.")
 }
 
 // isFromRouterPackage reports whether f is declared in this library's package router or routertest.
 func isFromRouterPackage(f *runtime.Func) bool {
 	return strings.HasPrefix(f.Name(), ModulePath+"/router.") ||
 		strings.HasPrefix(f.Name(), ModulePath+"/router/routertest.")
-}
-
-// sourceDir returns the directory of the source file that defines f.
-func sourceDir(f *runtime.Func) string {
-	file, _ := f.FileLine(f.Entry())
-	return path.Dir(file)
 }
