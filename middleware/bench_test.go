@@ -11,9 +11,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
-	"github.com/watermill-inbox/watermill-inbox/internal/stage/tracing"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -31,12 +30,12 @@ func BenchmarkDelivery(b *testing.B) {
 	}{
 		{
 			name: "no-op", work: fake.NewUnitOfWork(),
-			fresh: fixedResultStore{outcome: inbox.Fresh}, again: fixedResultStore{outcome: inbox.Duplicate},
+			fresh: stagetest.FixedResultStore{Outcome: inbox.Fresh}, again: stagetest.FixedResultStore{Outcome: inbox.Duplicate},
 		},
 		{name: "sqlite", work: sqlite.UnitOfWork(), fresh: sqlite, again: sqlite},
 	} {
 		b.Run(store.name+"/fresh", func(b *testing.B) {
-			handler := benchmarked(store.work, store.fresh)
+			handler := stagetest.Benchmarked(store.work, store.fresh)
 			messages := make([]*message.Message, b.N)
 			for i := range messages {
 				messages[i] = message.NewMessage(strconv.Itoa(b.N)+"-"+strconv.Itoa(i), nil)
@@ -51,7 +50,7 @@ func BenchmarkDelivery(b *testing.B) {
 		})
 
 		b.Run(store.name+"/duplicate", func(b *testing.B) {
-			handler := benchmarked(store.work, store.again)
+			handler := stagetest.Benchmarked(store.work, store.again)
 			msg := message.NewMessage("m", nil)
 			deliverBenchmarked(b, handler, msg)
 
@@ -61,14 +60,6 @@ func BenchmarkDelivery(b *testing.B) {
 			}
 		})
 	}
-}
-
-// benchmarked returns an empty handler behind Telemetry, UnitOfWork and Inbox.
-func benchmarked(work *uow.UnitOfWork, store middleware.InboxStore) message.HandlerFunc {
-	cfg := fixedConsumer
-	once := middleware.Inbox(store, cfg)
-	handler := func(*message.Message) ([]*message.Message, error) { return nil, nil }
-	return tracing.Spans(inboxkey.Config(cfg))(middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{})(once(handler)))
 }
 
 func deliverBenchmarked(b *testing.B, handler message.HandlerFunc, msg *message.Message) {
@@ -82,8 +73,8 @@ func deliverBenchmarked(b *testing.B, handler message.HandlerFunc, msg *message.
 // gain of growStack in package pipeline.
 func BenchmarkChain(b *testing.B) {
 	chain, err := middleware.Chain(middleware.ChainConfig{
-		Inbox:       newFreshStore(fake.NewUnitOfWork()),
-		InboxConfig: fixedConsumer,
+		Inbox:       stagetest.NewFreshStore(fake.NewUnitOfWork()),
+		InboxConfig: stagetest.FixedConsumer,
 	})
 	require.NoError(b, err)
 

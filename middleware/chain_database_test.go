@@ -11,70 +11,61 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
-func (b *bench) renameTable(t *testing.T, from, to string) {
-	_, err := b.db.Exec("ALTER TABLE " + from + " RENAME TO " + to)
-	require.NoError(t, err)
-}
-
-func (b *bench) awaitFailedCheck(t *testing.T, cause string) {
-	hasFailed := func() bool { return b.log.Has("error", "database_check_failed", cause) }
-	testutil.Eventually(t, "a failed check", hasFailed, testutil.Showing(b.log.String))
-}
-
 func TestF7_ChainHoldsDeliveriesUntilItsTablesPassTheCheck(t *testing.T) {
 	for _, table := range []string{"inbox_failures", "outbox_messages"} {
 		t.Run(table, func(t *testing.T) {
-			b := newBench(t)
-			b.renameTable(t, table, "hidden")
-			withOutbox := func(cfg *middleware.ChainConfig) { cfg.Outbox = outboxstore.New(b.work) }
-			s := startRouter(t, writeEffect, b.fullChain(t, withOutbox)...)
+			b := stagetest.NewBench(t)
+			b.RenameTable(t, table, "hidden")
+			withOutbox := func(cfg *middleware.ChainConfig) { cfg.Outbox = outboxstore.New(b.Work) }
+			s := stagetest.StartRouter(t, stagetest.WriteEffect, b.FullChain(t, withOutbox)...)
 
 			held := message.Messages{message.NewMessage("a", nil), message.NewMessage("b", nil)}
 			for _, msg := range held {
 				s.Subscription <- msg
 			}
-			b.awaitFailedCheck(t, table)
-			b.requireEffects(t)
+			b.AwaitFailedCheck(t, table)
+			b.RequireEffects(t)
 
-			b.renameTable(t, "hidden", table)
+			b.RenameTable(t, "hidden", table)
 			for _, msg := range held {
 				testutil.Receive(t, "the ack", msg.Acked())
 			}
-			require.ElementsMatch(t, held.IDs(), b.column(t, "SELECT name FROM effects"))
+			require.ElementsMatch(t, held.IDs(), b.Column(t, "SELECT name FROM effects"))
 		})
 	}
 }
 
 func TestF7_DeliveryThatAChainHoldsSpendsNoAttempt(t *testing.T) {
-	b := newBench(t)
-	b.cfg.Consumer = consumerNamed("consumer")
-	b.renameTable(t, "outbox_messages", "hidden")
+	b := stagetest.NewBench(t)
+	b.Config.Consumer = stagetest.ConsumerNamed("consumer")
+	b.RenameTable(t, "outbox_messages", "hidden")
 	closing := make(chan struct{})
-	b.uowCfg.Closing = closing
-	handler := pipeline.Wrap(withoutOutput(mustNotRun(t)), asChain(t, b))
+	b.TxConfig.Closing = closing
+	handler := pipeline.Wrap(stagetest.WithoutOutput(stagetest.MustNotRun(t)), stagetest.AsChain(t, b))
 
 	result := make(chan error, 1)
 	go func() {
 		_, err := handler(message.NewMessageWithContext(t.Context(), "m", nil))
 		result <- err
 	}()
-	b.awaitFailedCheck(t, "outbox_messages")
+	b.AwaitFailedCheck(t, "outbox_messages")
 	close(closing)
 
 	require.ErrorIs(t, testutil.Receive(t, "the end of the delivery", result), inbox.ErrInterrupted)
-	require.Empty(t, b.column(t, "SELECT message_id FROM inbox_failures"))
+	require.Empty(t, b.Column(t, "SELECT message_id FROM inbox_failures"))
 }
 
 // Most subscribers cancel a message's context after its ack.
 func TestA28_AckedMessageIsKeptIfItsWaitForTheCheckIsCanceled(t *testing.T) {
-	b := newBench(t)
-	b.cfg.Consumer = consumerNamed("consumer")
-	b.renameTable(t, "outbox_messages", "hidden")
-	handler := pipeline.Wrap(withoutOutput(mustNotRun(t)), asChain(t, b))
+	b := stagetest.NewBench(t)
+	b.Config.Consumer = stagetest.ConsumerNamed("consumer")
+	b.RenameTable(t, "outbox_messages", "hidden")
+	handler := pipeline.Wrap(stagetest.WithoutOutput(stagetest.MustNotRun(t)), stagetest.AsChain(t, b))
 
 	ctx, cancel := context.WithCancel(t.Context())
 	msg := message.NewMessageWithContext(ctx, "m", nil)
@@ -84,7 +75,7 @@ func TestA28_AckedMessageIsKeptIfItsWaitForTheCheckIsCanceled(t *testing.T) {
 	_, err := handler(msg)
 
 	require.ErrorIs(t, err, inbox.ErrInterrupted)
-	require.Len(t, b.deadRows(t), 1)
+	require.Len(t, b.DeadRows(t), 1)
 }
 
 // checkCounter counts the calls of Check.
@@ -99,14 +90,14 @@ func (c checkCounter) Check(ctx context.Context) error {
 }
 
 func TestF7_ChainChecksItsDatabaseOnce(t *testing.T) {
-	b := newBench(t)
+	b := stagetest.NewBench(t)
 	calls := 0
-	chain := b.fullChain(t, func(cfg *middleware.ChainConfig) { cfg.Inbox = checkCounter{Store: b.store, calls: &calls} })
+	chain := b.FullChain(t, func(cfg *middleware.ChainConfig) { cfg.Inbox = checkCounter{Store: b.Store, calls: &calls} })
 	require.Zero(t, calls)
 
-	s := startRouter(t, writeEffect, chain...)
-	s.requireAcked(t, "a")
-	s.requireAcked(t, "b")
+	s := stagetest.StartRouter(t, stagetest.WriteEffect, chain...)
+	s.RequireAcked(t, "a")
+	s.RequireAcked(t, "b")
 
 	require.Equal(t, 1, calls)
 }

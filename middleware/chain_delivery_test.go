@@ -13,6 +13,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
@@ -24,31 +25,31 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 		"shop/billing": func(msg *message.Message) string { return "shop/" + message.HandlerNameFromCtx(msg.Context()) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			b := newBench(t)
+			b := stagetest.NewBench(t)
 			var fixed atomic.Bool
 			handled := make(chan string, 10)
-			broker := newSource()
+			broker := stagetest.NewSource()
 
 			charge := func(msg *message.Message) error {
-				if err := writeEffect(msg); err != nil || !fixed.Load() {
-					return errors.Join(err, errPlanned)
+				if err := stagetest.WriteEffect(msg); err != nil || !fixed.Load() {
+					return errors.Join(err, stagetest.ErrPlanned)
 				}
 				handled <- msg.UUID
 				return nil
 			}
 
-			waiting, err := inboxstore.NewSubscriber(b.store, inboxstore.SubscriberConfig{
+			waiting, err := inboxstore.NewSubscriber(b.Store, inboxstore.SubscriberConfig{
 				Consumer: name,
 				Poll:     5 * time.Millisecond,
 				Workers:  1,
 			})
 			require.NoError(t, err)
-			closeAtCleanup(t, waiting)
+			stagetest.CloseAtCleanup(t, waiting)
 
-			r, err := message.NewRouter(message.RouterConfig{CloseTimeout: longWait}, nil)
+			r, err := message.NewRouter(message.RouterConfig{CloseTimeout: stagetest.LongWait}, nil)
 			require.NoError(t, err)
 
-			r.AddMiddleware(b.fullChain(t, func(c *middleware.ChainConfig) {
+			r.AddMiddleware(b.FullChain(t, func(c *middleware.ChainConfig) {
 				c.Consumer = consumer
 				c.Retry.Tries = 1
 				c.Policy = middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Millisecond}}
@@ -58,23 +59,23 @@ func TestB6_B7_ChainHandlesWhatWaitsInTheInbox(t *testing.T) {
 			r.AddNoPublisherHandler("billing_waiting", "orders", decoratedSubscriber{waiting}, charge)
 			testutil.Run(t, r)
 
-			broker.requireAcked(t, "m", "it waits in the inbox")
+			broker.RequireAcked(t, "m", "it waits in the inbox")
 			testutil.EventuallyEqual(t, "the dead message", []string{"m 2 planned failure"}, func() []string {
-				return b.dead(t)
+				return b.Dead(t)
 			})
 
 			fixed.Store(true)
-			dead, err := b.store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: name})
+			dead, err := b.Store.ListDead(t.Context(), inboxstore.DeadFilter{Consumer: name})
 			require.NoError(t, err)
 			require.Len(t, dead, 1)
 
-			_, err = b.store.ReplayDead(t.Context(), dead[0].Seq)
+			_, err = b.Store.ReplayDead(t.Context(), dead[0].Seq)
 			require.NoError(t, err)
 
 			require.Equal(t, "m", testutil.Receive(t, "the replayed message", handled))
 
-			broker.requireAcked(t, "m", "a duplicate")
-			b.requireEffects(t, "m")
+			broker.RequireAcked(t, "m", "a duplicate")
+			b.RequireEffects(t, "m")
 		})
 	}
 }
@@ -87,14 +88,14 @@ type decoratedSubscriber struct{ message.Subscriber }
 func TestA12_ChainWithMiddlewaresThatCopy(t *testing.T) {
 	for _, keepsContext := range []bool{true, false} {
 		t.Run(fmt.Sprint("with its context ", keepsContext), func(t *testing.T) {
-			b := newBench(t)
+			b := stagetest.NewBench(t)
 			runs := 0
 			handler := func(msg *message.Message) error {
 				runs++
 				if runs == 1 {
-					return errPlanned
+					return stagetest.ErrPlanned
 				}
-				return writeEffect(msg)
+				return stagetest.WriteEffect(msg)
 			}
 
 			copying := func(next message.HandlerFunc) message.HandlerFunc {
@@ -107,21 +108,21 @@ func TestA12_ChainWithMiddlewaresThatCopy(t *testing.T) {
 				}
 			}
 
-			s := startRouter(t, handler, b.fullChain(t, func(c *middleware.ChainConfig) {
+			s := stagetest.StartRouter(t, handler, b.FullChain(t, func(c *middleware.ChainConfig) {
 				c.Application = []message.HandlerMiddleware{copying}
 			})...)
 
 			if keepsContext {
-				s.requireAcked(t, "m")
-				s.requireAcked(t, "m")
-				b.requireEffects(t, "m")
+				s.RequireAcked(t, "m")
+				s.RequireAcked(t, "m")
+				b.RequireEffects(t, "m")
 				return
 			}
 
-			s.requireNacked(t, "m")
+			s.RequireNacked(t, "m")
 			assert.Zero(t, runs)
-			assert.Equal(t, []string{"m 1"}, b.failing(t), "it is counted as any failure")
-			assert.True(t, b.log.Has("error", "Handler failed",
+			assert.Equal(t, []string{"m 1"}, b.Failing(t), "it is counted as any failure")
+			assert.True(t, b.Log.Has("error", "Handler failed",
 				"without the original message's context", "message_uuid=m"))
 		})
 	}

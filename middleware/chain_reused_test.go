@@ -8,24 +8,25 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
 func TestA27_ChainStoresAReusedIDUnlessItIsAccepted(t *testing.T) {
 	// deliverTwoPayloads checks that only the first payload of an ID takes effect, and returns the dead letters.
 	deliverTwoPayloads := func(t *testing.T, accepted []string) []inboxstore.DeadRow {
-		b := newBench(t)
-		chain := b.fullChain(t, func(c *middleware.ChainConfig) { c.AcceptWarnings = accepted })
-		broker := startRouter(t, writeEffect, chain...)
+		b := stagetest.NewBench(t)
+		chain := b.FullChain(t, func(c *middleware.ChainConfig) { c.AcceptWarnings = accepted })
+		broker := stagetest.StartRouter(t, stagetest.WriteEffect, chain...)
 
-		require.True(t, broker.deliver(t, message.NewMessage("m", []byte("first"))))
-		require.True(t, broker.deliver(t, message.NewMessage("m", []byte("second"))))
-		b.requireEffects(t, "m")
+		require.True(t, broker.Deliver(t, message.NewMessage("m", []byte("first"))))
+		require.True(t, broker.Deliver(t, message.NewMessage("m", []byte("second"))))
+		b.RequireEffects(t, "m")
 
-		dead, err := b.store.ListDead(t.Context(), inboxstore.DeadFilter{})
+		dead, err := b.Store.ListDead(t.Context(), inboxstore.DeadFilter{})
 		require.NoError(t, err)
 		for i, row := range dead { // a list omits the payloads
-			dead[i], err = b.store.ReadDead(t.Context(), row.Seq)
+			dead[i], err = b.Store.ReadDead(t.Context(), row.Seq)
 			require.NoError(t, err)
 		}
 		return dead

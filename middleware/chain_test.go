@@ -21,6 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
@@ -30,74 +31,74 @@ import (
 // A3, A4, A5: a failed run is rolled back and retried in a new transaction. After it succeeds, a redelivery
 // is skipped.
 func TestA3_A4_A5_ChainHandlesOnce(t *testing.T) {
-	b := newBench(t)
+	b := stagetest.NewBench(t)
 	runs := 0
-	s := startRouter(t, func(msg *message.Message) error {
+	s := stagetest.StartRouter(t, func(msg *message.Message) error {
 		runs++
-		if err := writeEffect(msg); err != nil {
+		if err := stagetest.WriteEffect(msg); err != nil {
 			return err
 		}
 		if runs == 1 {
-			return errPlanned
+			return stagetest.ErrPlanned
 		}
 		return nil
-	}, b.fullChain(t)...)
+	}, b.FullChain(t)...)
 
-	s.requireAcked(t, "m")
-	s.requireAcked(t, "m")
+	s.RequireAcked(t, "m")
+	s.RequireAcked(t, "m")
 
 	require.Equal(t, 2, runs)
-	b.requireEffects(t, "m")
-	b.requireCounts(t, "consumer", map[string]int64{
+	b.RequireEffects(t, "m")
+	b.RequireCounts(t, "consumer", map[string]int64{
 		"watermill_inbox.handled": 1,
 		"watermill_inbox.failed":  1,
 		"watermill_inbox.skipped": 1,
 	})
-	require.Equal(t, 1, b.log.Count("debug", "A try of the handler failed",
+	require.Equal(t, 1, b.Log.Count("debug", "A try of the handler failed",
 		"message_uuid=m", "consumer=consumer", "topic=topic"))
 }
 
 // B6: a message that always fails is stored as dead and acked after 5 deliveries of 3 runs each.
 func TestB6_ChainLeavesADeadMessage(t *testing.T) {
-	b := newBench(t)
+	b := stagetest.NewBench(t)
 	tries := 0
-	s := startRouter(t, func(msg *message.Message) error {
+	s := stagetest.StartRouter(t, func(msg *message.Message) error {
 		tries++
-		return errors.Join(writeEffect(msg), errPlanned)
-	}, b.fullChain(t)...)
+		return errors.Join(stagetest.WriteEffect(msg), stagetest.ErrPlanned)
+	}, b.FullChain(t)...)
 
 	for range attempts.DefaultMax - 1 {
-		s.requireNacked(t, "m")
+		s.RequireNacked(t, "m")
 	}
 
-	s.requireAcked(t, "m")
+	s.RequireAcked(t, "m")
 	require.Equal(t, 15, tries)
-	require.Equal(t, []string{"m 5 planned failure"}, b.dead(t))
-	require.Equal(t, 5, b.log.Count("error", "Handler failed; its work is rolled back", "message_uuid=m"))
-	b.requireEffects(t)
+	require.Equal(t, []string{"m 5 planned failure"}, b.Dead(t))
+	require.Equal(t, 5, b.Log.Count("error", "Handler failed; its work is rolled back", "message_uuid=m"))
+	b.RequireEffects(t)
 }
 
 // A10: returned messages are enqueued in the handler's transaction. Without an outbox, the delivery fails.
 func TestA10_ChainStagesReturnedMessages(t *testing.T) {
-	b := newBench(t)
-	outbox := outboxstore.New(b.work)
+	b := stagetest.NewBench(t)
+	outbox := outboxstore.New(b.Work)
 	withOutbox := func(c *middleware.ChainConfig) { c.Outbox = outbox }
 
 	fails := true
 	handler := func(msg *message.Message) ([]*message.Message, error) {
 		fails = !fails
 		if fails {
-			return nil, errPlanned
+			return nil, stagetest.ErrPlanned
 		}
-		return []*message.Message{message.NewMessage("of-"+msg.UUID, nil)}, writeEffect(msg)
+		return []*message.Message{message.NewMessage("of-"+msg.UUID, nil)}, stagetest.WriteEffect(msg)
 	}
 
 	published := idsByTopic{}
-	run := func(t *testing.T, change ...func(*middleware.ChainConfig)) *source {
+	run := func(t *testing.T, change ...func(*middleware.ChainConfig)) *stagetest.Source {
 		r, err := message.NewRouter(message.RouterConfig{}, nil)
 		require.NoError(t, err)
-		s := newSource()
-		r.AddMiddleware(b.fullChain(t, change...)...)
+		s := stagetest.NewSource()
+		r.AddMiddleware(b.FullChain(t, change...)...)
 		r.AddHandler("consumer", "topic", s, "published", published, handler)
 		testutil.Run(t, r)
 		return s
@@ -107,29 +108,29 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 		s := run(t, withOutbox)
 
 		for _, id := range []string{"1", "2", "2"} {
-			s.requireAcked(t, id)
+			s.RequireAcked(t, id)
 		}
 
-		b.requireEffects(t, "1", "2")
-		enqueued := b.column(t, `SELECT topic || '/' || message_id FROM outbox_messages ORDER BY seq`)
+		b.RequireEffects(t, "1", "2")
+		enqueued := b.Column(t, `SELECT topic || '/' || message_id FROM outbox_messages ORDER BY seq`)
 		require.Equal(t, []string{"published/of-1", "published/of-2"}, enqueued)
 	})
 
 	t.Run("without an outbox", func(t *testing.T) {
-		effectsBefore := b.column(t, `SELECT name FROM effects ORDER BY rowid`)
+		effectsBefore := b.Column(t, `SELECT name FROM effects ORDER BY rowid`)
 
-		run(t).requireNacked(t, "3", "the output cannot be enqueued")
+		run(t).RequireNacked(t, "3", "the output cannot be enqueued")
 
-		require.True(t, b.log.Has("debug", "A try of the handler failed",
+		require.True(t, b.Log.Has("debug", "A try of the handler failed",
 			middleware.ErrOutputWithoutOutbox.Error(), "message_uuid=3"))
-		b.requireEffects(t, effectsBefore...)
+		b.RequireEffects(t, effectsBefore...)
 		require.Empty(t, published)
 	})
 
 	t.Run("with AcceptOutputLoss", func(t *testing.T) {
 		s := run(t, func(c *middleware.ChainConfig) { c.AcceptOutputLoss = true })
 
-		s.requireAcked(t, "4")
+		s.RequireAcked(t, "4")
 
 		require.Equal(t, idsByTopic{"published": {"of-4"}}, published)
 	})
@@ -137,7 +138,7 @@ func TestA10_ChainStagesReturnedMessages(t *testing.T) {
 
 // A12: the application's middlewares run on every retry, outside the transaction. Their failures are retried too.
 func TestA12_ChainAroundTheApplicationsMiddlewares(t *testing.T) {
-	b := newBench(t)
+	b := stagetest.NewBench(t)
 	var seen []error
 	own := func(next message.HandlerFunc) message.HandlerFunc {
 		return func(msg *message.Message) ([]*message.Message, error) {
@@ -153,48 +154,48 @@ func TestA12_ChainAroundTheApplicationsMiddlewares(t *testing.T) {
 		}
 	}
 
-	s := startRouter(t, writeEffect, b.fullChain(t, func(c *middleware.ChainConfig) {
+	s := stagetest.StartRouter(t, stagetest.WriteEffect, b.FullChain(t, func(c *middleware.ChainConfig) {
 		c.Application = []message.HandlerMiddleware{own}
 	})...)
 
-	s.requireAcked(t, "m")
+	s.RequireAcked(t, "m")
 
 	require.Equal(t, []error{nil, nil}, seen)
-	b.requireEffects(t, "m")
+	b.RequireEffects(t, "m")
 }
 
 // B6: a message goes to the dead-letter topic after its first failed delivery.
 func TestB6_ChainWithADeadLetterTopic(t *testing.T) {
-	b := newBench(t)
+	b := stagetest.NewBench(t)
 	dead := idsByTopic{}
-	fails := func(*message.Message) error { return errPlanned }
-	s := startRouter(t, fails, b.fullChain(t, func(c *middleware.ChainConfig) {
+	fails := func(*message.Message) error { return stagetest.ErrPlanned }
+	s := stagetest.StartRouter(t, fails, b.FullChain(t, func(c *middleware.ChainConfig) {
 		c.DeadLetterTopic = "dead"
 		c.DeadLetterPublisher = dead
 	})...)
 
-	s.requireAcked(t, "m")
+	s.RequireAcked(t, "m")
 
 	require.Equal(t, idsByTopic{"dead": {"m"}}, dead)
-	require.Empty(t, b.dead(t))
-	require.Equal(t, 1, b.log.Count("error", "goes to the dead-letter topic",
+	require.Empty(t, b.Dead(t))
+	require.Equal(t, 1, b.Log.Count("error", "goes to the dead-letter topic",
 		"message_uuid=m", "dead_letter_topic=dead"))
 }
 
 // B6: a panic in the dead-letter publisher, here a nil pointer, counts as a failed attempt.
 func TestB6_DeadLetterPublisherThatPanics(t *testing.T) {
-	b := newBench(t)
-	fails := func(*message.Message) error { return errPlanned }
-	s := startRouter(t, fails, b.fullChain(t, func(c *middleware.ChainConfig) {
+	b := stagetest.NewBench(t)
+	fails := func(*message.Message) error { return stagetest.ErrPlanned }
+	s := stagetest.StartRouter(t, fails, b.FullChain(t, func(c *middleware.ChainConfig) {
 		c.DeadLetterTopic = "dead"
 		c.DeadLetterPublisher = (*gochannel.GoChannel)(nil)
 		c.Policy.MaxAttempts = 2
 	})...)
 
-	s.requireNacked(t, "m")
-	s.requireAcked(t, "m")
+	s.RequireNacked(t, "m")
+	s.RequireAcked(t, "m")
 
-	dead := b.dead(t)
+	dead := b.Dead(t)
 	require.Len(t, dead, 1)
 	require.Contains(t, dead[0], "m 2 ")
 	require.Contains(t, dead[0], "nil pointer")
@@ -203,32 +204,32 @@ func TestB6_DeadLetterPublisherThatPanics(t *testing.T) {
 // B6: with a dead-letter topic, the chain waits for the RetryAfter delay and retries, instead of dead-lettering
 // the message immediately.
 func TestB6_ChainPausesBeforeTheDeadLetterTopic(t *testing.T) {
-	b := newBench(t)
-	b.cfg.Consumer = consumerNamed("consumer")
+	b := stagetest.NewBench(t)
+	b.Config.Consumer = stagetest.ConsumerNamed("consumer")
 
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		runs := 0
-		handler := withoutOutput(func(msg *message.Message) error {
+		handler := stagetest.WithoutOutput(func(msg *message.Message) error {
 			runs++
 			if runs == 1 {
 				return fmt.Errorf("the rates are away: %w", backoff.RetryAfter(60))
 			}
-			return writeEffect(msg)
+			return stagetest.WriteEffect(msg)
 		})
 
-		chain := b.fullChain(t, func(c *middleware.ChainConfig) {
+		chain := b.FullChain(t, func(c *middleware.ChainConfig) {
 			c.DeadLetterPublisher = fake.Forbidden(t)
 			c.DeadLetterTopic = "dead"
 			c.Policy.Longest = time.Hour
 		})
 		handler = wrap(handler, chain)
 
-		require.NoError(t, call(t, handler, "m"))
+		require.NoError(t, stagetest.Call(t, handler, "m"))
 		require.GreaterOrEqual(t, time.Since(began), time.Minute)
 	})
 
-	b.requireEffects(t, "m")
+	b.RequireEffects(t, "m")
 }
 
 // wrap applies middlewares to a handler as a router does, with the first one outermost.
@@ -309,24 +310,24 @@ func TestD4_FaultsOfAChain(t *testing.T) {
 
 // A19: an interrupted delivery is nacked. It is neither retried in process nor counted as an attempt.
 func TestA19_ChainGivesBackWhatIsNotTheMessagesFault(t *testing.T) {
-	b := newBench(t)
-	b.cfg.Consumer = consumerNamed("consumer")
+	b := stagetest.NewBench(t)
+	b.Config.Consumer = stagetest.ConsumerNamed("consumer")
 
 	runs := 0
-	handler := withoutOutput(func(msg *message.Message) error {
+	handler := stagetest.WithoutOutput(func(msg *message.Message) error {
 		runs++
 		msg.Nack()
 		return nil
 	})
 
-	chain := b.fullChain(t, func(c *middleware.ChainConfig) {
+	chain := b.FullChain(t, func(c *middleware.ChainConfig) {
 		c.Policy.MaxAttempts = 1
 		c.Policy.Hold = time.Millisecond
 	})
 	handler = wrap(handler, chain)
 
-	require.ErrorIs(t, call(t, handler, "m"), inbox.ErrInterrupted)
+	require.ErrorIs(t, stagetest.Call(t, handler, "m"), inbox.ErrInterrupted)
 	require.Equal(t, 1, runs)
-	require.Empty(t, b.dead(t))
-	require.Empty(t, b.failing(t))
+	require.Empty(t, b.Dead(t))
+	require.Empty(t, b.Failing(t))
 }

@@ -108,7 +108,8 @@ func describeFunc(f *runtime.Func) string {
 func isBuiltIn(f *runtime.Func) bool {
 	return strings.HasPrefix(f.Name(), "github.com/ThreeDotsLabs/watermill/") ||
 		isFromRouterPackage(f) ||
-		strings.HasPrefix(f.Name(), ModulePath+"/middleware.")
+		strings.HasPrefix(f.Name(), ModulePath+"/middleware.") ||
+		strings.HasPrefix(f.Name(), ModulePath+"/internal/stage/")
 }
 
 // isFromRouterPackage reports whether f is declared in this library's package router or routertest.

@@ -43,7 +43,7 @@ func TestCustomMiddlewaresOmitsThoseOfWatermillAndTheLibrary(t *testing.T) {
 		wmmiddleware.CorrelationID,
 		wmmiddleware.Retry{}.Middleware,
 		middleware.Outbox(nil),
-		middleware.Recover,
+		middleware.Interrupted,
 		func(next message.HandlerFunc) message.HandlerFunc { return next },
 	)
 

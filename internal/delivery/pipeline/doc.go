@@ -1,8 +1,8 @@
 // Package pipeline defines the order of the stages around a handler, for both router.Router and
-// middleware.Chain. Package middleware imports this package, so the callers supply the middlewares.
+// middleware.Chain. The packages in internal/stage import this package, so the callers supply those stages.
 //
-// Start with [Stages] in pipeline.go, which lists the stages. The other files have the stages and rules that are
-// not public middlewares:
+// Start with [Stages] in pipeline.go, which lists the stages. The other files have the stages and rules that
+// only a pipeline needs:
 //
 //   - settle.go is the outer stage that acks or nacks. rerun.go decides whether it runs the message again.
 //   - try.go is the stage that turns a panic or an unreadable message into an error.

@@ -109,7 +109,7 @@ type Stage struct {
 
 	// emptyMessages counts empty messages on a plain Watermill router. A closing AMQP channel yields a
 	// few spurious ones, so only a high count shows that a producer really sent an empty message.
-	// Package router makes this distinction before the messages reach Attempts.
+	// Package router makes this distinction before the messages reach this stage.
 	emptyMessages broker.EmptyCounter
 	// hookLimit subjects the transactions of the dead hook to the pool's limit.
 	hookLimit txlimit.Limit

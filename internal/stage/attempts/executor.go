@@ -20,7 +20,7 @@ import (
 // failure that CountBeforeStart records before the handler runs, so that a crash counts as an attempt.
 
 // executor runs one delivery in [Stage]. This file has the steps before and after the handler, and
-// attempts_executor_failure.go the steps after a failure. There, [decide] chooses the outcome, the writer stores it,
+// executor_failure.go the steps after a failure. There, [decide] chooses the outcome, the writer stores it,
 // and the executor waits if necessary.
 type executor struct {
 	job
@@ -43,7 +43,7 @@ func newExecutor(a *Stage, msg *message.Message) *executor {
 	e := &executor{job: job{Stage: a, msg: msg, record: a.ids.Enter(msg)}}
 	j := &e.job
 
-	// Attempt and executorOf find the executor through the message's context.
+	// Number and executorOf find the executor through the message's context.
 	j.attempt.executor = e
 	j.ctx = j.attempt.node.WithValue(msg.Context(), attemptKey{}, &j.attempt)
 	msg.SetContext(j.ctx)
@@ -91,7 +91,7 @@ func executorOf(msg *message.Message) *executor {
 	return attempt.executor
 }
 
-// Supervises reports whether the delivery of msg runs inside an [Stage], which then stores its failure.
+// Supervises reports whether the delivery of msg runs inside a [Stage], which then stores its failure.
 func Supervises(msg *message.Message) bool { return executorOf(msg) != nil }
 
 // handle runs the whole delivery. If an earlier message with the same ordering key is unprocessed, it
@@ -148,7 +148,7 @@ func (e *executor) handle(next message.HandlerFunc) (_ []*message.Message, err e
 		// The delivery is acked, because the message is either finished or stored. If that ack is too late, the broker
 		// redelivers the message, and rememberIfOverdue lets that redelivery be recognized.
 		e.ackDeadline.rememberIfOverdue(e.storedRowID)
-		e.unackedAttempts.forget(e.record.Key) // Attempt needs this count only while the broker has the message
+		e.unackedAttempts.forget(e.record.Key) // Number needs this count only while the broker has the message
 		return produced, nil
 	}
 }
@@ -174,7 +174,7 @@ func (e *executor) storeInsteadOfRunning() (stored bool, err error) {
 
 var (
 	// ErrStillInBackoff nacks a redelivered message that is still in its backoff, when the delivery has waited
-	// for as long as RetryPolicy.Hold allows or is interrupted, for example by a shutdown.
+	// for as long as Policy.Hold allows or is interrupted, for example by a shutdown.
 	ErrStillInBackoff = fmt.Errorf("%w: the message failed earlier and its retry is not due yet", inbox.ErrInterrupted)
 
 	// errGoroutineExited is the result of a delivery that does not return, as after runtime.Goexit. The outer stages

@@ -259,7 +259,7 @@ func (e *executor) applyDisposition(res writtenFailure) error {
 }
 
 // holdUntilRetry keeps a failed delivery unacked until its retry is due, and then asks to run the handler again.
-// RetryPolicy.Hold or a shutdown can end the wait first. It returns the failure's cause, or nil if the wait has delayed
+// Policy.Hold or a shutdown can end the wait first. It returns the failure's cause, or nil if the wait has delayed
 // other messages (see deliveryPolicy.crowded), and holdUntilRetry has therefore moved the message to the retry queue.
 func (e *executor) holdUntilRetry(res writtenFailure) error {
 	wait := e.writer.jitteredBackoff(res.disposition)

@@ -131,7 +131,7 @@ func (h *holder) waitInTest(step testhook.Step, delay time.Duration) holdResult 
 	return holdInterrupted
 }
 
-// DefaultHold is the default for RetryPolicy.Hold. It is below the ack timeout of most brokers.
+// DefaultHold is the default for Policy.Hold. It is below the ack timeout of most brokers.
 const DefaultHold = 20 * time.Second
 
 // holdResult is the reason why a delivery stopped waiting for its backoff.

@@ -67,7 +67,7 @@ func (a *Stage) FailIgnored(processor message.HandlerFunc) message.HandlerFunc {
 // DropIgnored deletes the rows of the ignored messages with keys, in the shared transaction of ctx, and returns their
 // histories. msg is one of those messages.
 //
-// Like the two functions below, it needs a message for which [Stage.FailIgnored] has returned [failure.ErrNotDispatched].
+// Like [LogIgnoredNotDropped] and [RecordIgnored], it needs a message for which [Stage.FailIgnored] has returned [failure.ErrNotDispatched].
 func DropIgnored(ctx context.Context, msg *message.Message, keys []inbox.Key, anyHandlerRan bool) ([]delivery.History, error) {
 	return executorOf(msg).protocol.DropIgnored(ctx, keys, anyHandlerRan)
 }

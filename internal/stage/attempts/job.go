@@ -24,7 +24,7 @@ import (
 type job struct {
 	*Stage
 	ctx     context.Context // the message's context before the application's middlewares
-	attempt attemptState    // the value in ctx, through which Attempt finds this delivery
+	attempt attemptState    // the value in ctx, through which Number finds this delivery
 	msg     *message.Message
 	record  identity.Record // as identified before the application's middlewares
 	policy  deliveryPolicy  // does not change after newExecutor

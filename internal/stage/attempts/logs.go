@@ -4,6 +4,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
+// Handler failures and retries.
 var (
 	logRunFailed = logline.Debug{
 		Event:   "handler_run_failed",
@@ -48,6 +49,7 @@ var (
 	}
 )
 
+// Dead letters.
 var (
 	logDeadAfterAttempts = logline.Error{
 		Event:   "message_dead_attempts_exhausted",
@@ -109,9 +111,6 @@ var (
 		Detail:  "The delivery failed, so the message is being published to the dead-letter topic.",
 		Remedy:  "Fix the cause, then republish the message from the dead-letter topic.",
 	}
-)
-
-var (
 	logDeadHookFailed = logline.Error{
 		Event:   "dead_hook_failed",
 		Message: "Dead hook failed",

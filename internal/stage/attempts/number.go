@@ -24,7 +24,7 @@ func Number(ctx context.Context) (int, error) {
 		return 0, nil
 	}
 
-	// The caller is a subscriber decorator, which runs before Attempts and is therefore outside the handler.
+	// The caller is a subscriber decorator, which runs before the stage and is therefore outside the handler.
 	if attempt == nil && d.HasInbox {
 		return 0, nil
 	}

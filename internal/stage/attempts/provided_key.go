@@ -56,7 +56,7 @@ func (j *job) mayLackTenant(r identity.Record) bool {
 // metadata with j.msg.
 func (j *job) rejectedMessage() *message.Message {
 	ctx := j.record.Delivery.RejectedContext()
-	if ctx == nil { // no middleware has failed, or Attempts is used without a pipeline
+	if ctx == nil { // no middleware has failed, or the stage is used without a pipeline
 		ctx = j.ctx
 	}
 

@@ -28,6 +28,7 @@ type RetryConfig struct {
 	LongPausesOutside bool
 }
 
+// SetDefaults fills in the fields that are zero.
 func (c *RetryConfig) SetDefaults() {
 	c.Tries = cmp.Or(c.Tries, pipeline.DefaultTries)
 	c.Interval = cmp.Or(c.Interval, 100*time.Millisecond)
@@ -163,7 +164,7 @@ func markPermanent(next message.HandlerFunc, permanent func(error) bool) message
 		return marked
 	}
 
-	// Recover from a panic in RetryConfig.Permanent. Otherwise the panic would bypass Attempts, and
+	// Recover from a panic in RetryConfig.Permanent. Otherwise the panic would bypass [Stage], and
 	// the delivery would never be counted as failed.
 	return failure.ShortErrors(failure.Recover(marked))
 }
@@ -180,7 +181,7 @@ func logFailures(
 			return
 		}
 
-		// No handler has run for a conflict, and Attempts logs its dead letter.
+		// No handler has run for a conflict, and [Stage] logs its dead letter.
 		halt := delivery.FromContext(ctx).Halted()
 		if halt != nil && halt.Reason == delivery.IDReused && Supervises(msg) {
 			return

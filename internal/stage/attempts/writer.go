@@ -331,8 +331,8 @@ func (w storeWriter) bury(decided writtenFailure) (res writtenFailure, err error
 		res.cause = res.doubt.Explain(res.cause)
 	}
 
-	// The hook may call Attempt, which cannot read the failure count from the store, because Bury deletes that count.
-	// resetNumber caches the number that Attempt returns.
+	// The hook may call Number, which cannot read the failure count from the store, because Bury deletes that count.
+	// resetNumber caches the number that Number returns.
 	w.attempt.resetNumber(res.attempts)
 
 	var row identity.Record

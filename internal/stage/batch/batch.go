@@ -74,8 +74,7 @@ func New[E Errors](work *uow.UnitOfWork, store Store, cfg Config, fn Func) messa
 	}
 
 	cfg.MaxMessages = cmp.Or(cfg.MaxMessages, DefaultMaxMessages)
-	cfg.Inbox.SetDefaults()
-	cfg.UnitOfWork.SetDefaultsFor(cfg.Inbox)
+	setDefaults(&cfg.Inbox, &cfg.UnitOfWork)
 
 	b := &batcher[E]{
 		work:        work,
@@ -111,6 +110,18 @@ func New[E Errors](work *uow.UnitOfWork, store Store, cfg Config, fn Func) messa
 
 	b.alone = alone
 	return single.ReportingResult(b.handle)
+}
+
+// setDefaults applies the defaults, except that the consumer of tx defaults to that of keys. A transaction of several
+// messages is named after the inbox's consumer. If the separate transactions had another name, the pool would count them
+// as a second consumer, with its own share of the connections.
+func setDefaults(keys *inboxkey.Config, tx *single.TxConfig) {
+	keys.SetDefaults()
+
+	if tx.Consumer == nil {
+		tx.Consumer = keys.Consumer
+	}
+	tx.SetDefaults()
 }
 
 // batcher collects messages into batches. Watermill delivers each message in a separate goroutine;
@@ -321,4 +332,5 @@ func (b *batcher[E]) waitForMoreInTest() bool {
 	return true
 }
 
+// selfCommitLines report a batch handler that has committed the transaction itself.
 var selfCommitLines = single.SelfCommitLines{Succeeded: logBatchCommitted, Failed: logBatchCommittedAndFailed}

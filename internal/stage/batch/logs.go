@@ -4,7 +4,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
-// Shared transactions and batch handlers.
 var (
 	logSharedDriverUnsafe = logline.Info{
 		Event:   "shared_transactions_driver_unsafe",

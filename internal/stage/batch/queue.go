@@ -19,7 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/uowapi"
 )
 
-// memberQueue holds the messages of [New] or [Shared] that wait for a transaction.
+// memberQueue holds the messages of a batch handler or of [Shared] that wait for a transaction.
 type memberQueue struct {
 	mu        sync.Mutex
 	waiting   []*member

@@ -9,7 +9,7 @@ import (
 )
 
 // A rollback undoes a handler's writes, but not its changes to what the application's middlewares have put in the
-// context, such as an ORM session. This file sends the messages of [Shared] and [New] through those middlewares again
+// context, such as an ORM session. This file sends the messages of a rolled-back transaction through those middlewares again
 // before their handler reruns.
 
 // A pendingReturn is a message that is passing the application's middlewares again, while its leader waits.

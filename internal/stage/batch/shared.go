@@ -56,8 +56,7 @@ func Shared(work *uow.UnitOfWork, store Store, cfg SharedConfig) message.Handler
 	}
 
 	cfg.MaxMessages = cmp.Or(cfg.MaxMessages, DefaultMaxMessages)
-	cfg.Inbox.SetDefaults()
-	cfg.UnitOfWork.SetDefaultsFor(cfg.Inbox)
+	setDefaults(&cfg.Inbox, &cfg.UnitOfWork)
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
 		next = failure.CountAsAttempts(next)

@@ -12,7 +12,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 )
 
-// A message that a cqrs processor ignores must leave no inbox row; see attempts_ignored.go. A rollback would undo the
+// A message that a cqrs processor ignores must leave no inbox row; see [attempts.Stage.FailIgnored]. A rollback would undo the
 // other messages of a shared transaction too, so this file deletes the rows before the commit instead.
 
 // errAcceptedMustRun rolls back a shared transaction that has deleted an accepted message which must become dead. The

@@ -10,11 +10,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// This file classifies errors and computes backoffs. attempts.Retry consults it before each immediate
-// retry. attempts.DeadLetter and attempts.decide consult it after the delivery has failed.
-// Errors that RetryConfig.Permanent or router.Retry classify as permanent
-// have already been marked with [Permanent] by then.
-
 // Permanent marks err as an error that no retry can fix. The result has the text of err, and wraps it.
 // Permanent(nil) returns nil.
 func Permanent(err error) error {
@@ -67,7 +62,7 @@ func RetryAfter(err error) time.Duration {
 }
 
 // ErrNotDispatched ends a run in which the processor has found no handler. It is no failure, and the application's
-// middlewares do not see it; see single.leaveUnit.
+// middlewares do not see it; see single.ReportingResult.
 var ErrNotDispatched = errors.New("cqrs has no handler for the message")
 
 // IsIgnored reports whether a run has ended with [ErrNotDispatched]. A run that was also interrupted does not count,
@@ -99,7 +94,7 @@ func IsInvalidMessage(err error) bool {
 	return errors.As(err, &key) || errors.As(err, &message)
 }
 
-// ErrRenewalOutage accompanies an [inbox.ErrLeaseLost] whose cause was an unavailable database. the attempts stage makes a
+// ErrRenewalOutage accompanies an [inbox.ErrLeaseLost] whose cause was an unavailable database. The attempts stage makes a
 // message back off if it keeps losing its lease, but ignores these losses, which say nothing about the message.
 var ErrRenewalOutage = errors.New("the database was unavailable")
 

@@ -39,6 +39,7 @@ func OrNack(msg *message.Message, err error) error {
 	return nil
 }
 
+// IsNacked reports whether Nack has been called on msg.
 func IsNacked(msg *message.Message) bool {
 	select {
 	case <-msg.Nacked():

@@ -15,15 +15,12 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 )
 
-// The application's middlewares can replace or drop an error on its way to the outer stages. The inner stages
-// therefore also record their outcome in the [delivery.Delivery], with the functions in this file.
-
 // ReportDuplicate acts on a delivery that must not run, because a store knows its ID or idempotency key. Every stage
 // that skips duplicates must call it, with the firsts that the store has filled in.
 //
 // It returns nil for a duplicate. For a conflict, it halts the delivery and returns a permanent error, which the stage
 // must return. The application's middlewares must not see a success then, because they could delete data that a replay
-// needs. the attempts stage stores the message as dead.
+// needs. The attempts stage stores the message as dead.
 func ReportDuplicate(
 	msg *message.Message,
 	metrics *telemetry.Inbox,

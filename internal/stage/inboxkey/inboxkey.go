@@ -1,3 +1,6 @@
+// Package inboxkey gives a delivered message the key under which the inbox deduplicates it, and acts on a key that the
+// store already knows. Every stage that skips duplicates uses it, so that they all report a duplicate or a conflict in
+// the same way.
 package inboxkey
 
 import (

@@ -4,6 +4,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 )
 
+// These lines are written for every duplicate, so they omit Detail and Remedy to stay short.
 var (
 	logDuplicateProcessed = logline.Debug{
 		Event:   "duplicate_skipped",

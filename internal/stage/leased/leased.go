@@ -47,10 +47,7 @@ type Collector interface {
 	storeapi.OutboxOwner
 }
 
-// DefaultLease is the duration of a lease if [Config.Lease] is nil.
-const DefaultLease = time.Minute
-
-// Config mirrors middleware.LeasedConfig, which documents the fields.
+// Config mirrors middleware.LeasedConfig, which documents the fields. Lease is required.
 type Config struct {
 	Lease      func(*message.Message) time.Duration
 	Inbox      inboxkey.Config
@@ -70,10 +67,6 @@ func New(work *uow.UnitOfWork, store Store, cfg Config) message.HandlerMiddlewar
 	cfg.UnitOfWork.SetDefaults()
 	cfg.UnitOfWork.Joiner = nil
 	cfg.Retry.SetDefaults()
-
-	if cfg.Lease == nil {
-		cfg.Lease = func(*message.Message) time.Duration { return DefaultLease }
-	}
 
 	protocol := storeapi.InboxOf(store)
 	l := &stage{
@@ -96,7 +89,7 @@ func New(work *uow.UnitOfWork, store Store, cfg Config) message.HandlerMiddlewar
 	}
 }
 
-// stage is the state that the deliveries of one [New] middleware share.
+// stage is the state that the deliveries of one leased handler share.
 type stage struct {
 	work     *uow.UnitOfWork
 	tx       *single.Transactions // runs the transactions before and after the handler

@@ -16,10 +16,6 @@ var (
 		Detail:  "A leased handler returned nil, but its success has neither committed nor been stored. The write is retried until shutdown. If it never succeeds, the handler runs again, and the message can then be canceled or compensated.",
 		Remedy:  "Check the database.",
 	}
-)
-
-// Leased mode.
-var (
 	logLeaseLost = logline.Info{
 		Event:   "handler_lease_lost",
 		Message: "WARNING: lease lost while the handler was running",

@@ -16,7 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
-// This file renews and releases the lease of a leased.leasedRun, which is one run of a leased handler.
+// This file renews and releases the lease of a [leasedRun], which is one run of a leased handler.
 //
 // A lease reserves a message for one delivery, and its token proves the ownership to the store. An accepted message
 // (one stored with Accept) already has the lease of the inbox subscriber that delivers it. That lease is called a

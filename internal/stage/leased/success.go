@@ -201,7 +201,7 @@ func (h *leasedRun) tryCompletion(msg *message.Message, insertOutgoing func(cont
 		}
 
 		// single.WriteBeforeCommit makes the writes that other stages need to commit together with the inbox row. ErrStore
-		// makes single.Transactions.handle repeat this transaction.
+		// makes Run repeat this transaction.
 		if err := single.WriteBeforeCommit(ctx); err != nil {
 			return nil, fmt.Errorf("%w: %w", inbox.ErrStore, err)
 		}

@@ -16,8 +16,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 )
 
-// ErrTooLateToStart ends a transaction in which [lateStartGuard] has kept the handler from starting. It counts as no
-// attempt.
+// ErrTooLateToStart ends a transaction whose handler has not started, because the wait for it has used most of the
+// message's time; see lateStartGuard. It counts as no attempt.
 var ErrTooLateToStart = fmt.Errorf("%w: the wait for a connection left the handler too little time", inbox.ErrInterrupted)
 
 // lateStartGuard keeps a handler from starting if the wait for its transaction has used up most of the message's

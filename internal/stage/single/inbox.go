@@ -35,7 +35,8 @@ func Inbox(store inboxkey.Store, cfg inboxkey.Config) message.HandlerMiddleware 
 	}
 }
 
-// InboxRows implements [Inbox]. batch.New and batch.Shared also use it, for its metrics and for confirmCommit.
+// InboxRows inserts and checks the inbox rows of one stage. It implements [Inbox]. A stage that inserts the rows
+// itself uses it for the metrics, and to find out whether a handler has committed.
 type InboxRows struct {
 	store           inboxkey.Store
 	cfg             inboxkey.Config
@@ -47,6 +48,7 @@ type InboxRows struct {
 	intakes  delivery.IntakeStore // see NewWriteWatch
 }
 
+// NewInboxRows returns the rows in store. cfg must have its defaults.
 func NewInboxRows(store inboxkey.Store, cfg inboxkey.Config, lines SelfCommitLines) *InboxRows {
 	i := &InboxRows{store: store, cfg: cfg, selfCommitLines: lines, Metrics: telemetry.NewInbox(cfg.MeterProvider)}
 

@@ -45,14 +45,15 @@ func Seen(store storeapi.SealedDedup, cfg inboxkey.Config, redelivered func(*mes
 	}
 }
 
-// FormerLookup reports whether a message was processed under its consumer's former name.
-type FormerLookup = func(context.Context, inbox.Key, *delivery.Firsts) (bool, error)
-
 // SeenFormerly returns a middleware that skips messages that the consumer processed under a former name.
 //
 // Unlike [Seen], this check is required for correctness. If the lookup fails, the delivery is held
 // and the lookup is retried, until the delivery's context is canceled or closing is closed.
-func SeenFormerly(lookUpFormer FormerLookup, cfg inboxkey.Config, closing <-chan struct{}) message.HandlerMiddleware {
+func SeenFormerly(
+	lookUpFormer func(context.Context, inbox.Key, *delivery.Firsts) (processed bool, err error),
+	cfg inboxkey.Config,
+	closing <-chan struct{},
+) message.HandlerMiddleware {
 	cfg.SetDefaults()
 	metrics := telemetry.NewInbox(cfg.MeterProvider)
 	return func(next message.HandlerFunc) message.HandlerFunc {

@@ -23,7 +23,7 @@ import (
 )
 
 // This file runs a handler in a joined transaction: one in which a subscriber, such as watermill-sql's, delivers
-// the message, and which that subscriber commits. See single.TxConfig.Joiner.
+// the message, and which that subscriber commits. See [TxConfig.Joiner].
 
 // AckAfterRollback is the stage that acks a delivery after the subscriber's transaction, which the handler had
 // joined, was rolled back. middleware.Abandoned explains why that ack loses nothing.
@@ -134,7 +134,7 @@ func (u *Transactions) handleJoined(
 		return nil, u.rollBack(msg, joined, ran, err)
 
 	// Every redelivery would fail in this transaction, so it must end too. If the handler has run, it may spoil the
-	// next transaction in the same way, so failure.unusableTxError makes the redelivery back off.
+	// next transaction in the same way, so the mark makes the redelivery back off.
 	case u.leavesTxUnusable(err):
 		err = u.rollBack(msg, joined, ran, err)
 		if ran {

@@ -26,18 +26,12 @@ var (
 		Detail:  "The deadline of the message's context passed before its handler started. The message will be redelivered.",
 		Remedy:  "Raise the timeout that sets this deadline, or reduce the number of messages in flight.",
 	}
-)
-
-var (
 	logFormerNameLookupFailed = logline.Error{
 		Event:   "former_consumer_lookup_failed",
 		Message: "Nobody can tell whether the message was handled under the consumer's former name",
 		Detail:  "The duplicate check under the consumer's former name failed. The former name is the one used before Config.Service was set. The message stays unacked while the check is retried.",
 		Remedy:  "Check the database.",
 	}
-)
-
-var (
 	logTablesMissing = logline.Error{
 		Event:   "tables_missing",
 		Message: "Tables are missing, the delivery is held",

@@ -8,6 +8,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 )
 
+// The application's middlewares can replace or drop an error on its way to the outer stages. The inner stages
+// therefore also record their outcome in the [delivery.Delivery], with the functions in this file.
+
 // ReportingResult wraps next, the stage that commits the handler's work, and records its result in the
 // [delivery.Delivery]. Outer middlewares can then tell whether the work was committed, even if an application's
 // middleware replaces or drops the error.

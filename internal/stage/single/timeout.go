@@ -17,12 +17,12 @@ import (
 // To excuse an error is to wrap it in [inbox.ErrInterrupted], so that it counts as no attempt. This file excuses the
 // timeouts that a database outage has caused, which would otherwise make healthy messages dead.
 
-// A timeoutWatch records whether the database was reachable when a run's time limit expired. A slow handler and a
+// A TimeoutWatch records whether the database was reachable when a run's time limit expired. A slow handler and a
 // frozen database both end in a timeout, but only the slow handler counts as an attempt.
 //
 // The ping cannot wait until the run has failed. lib/pq returns from a canceled statement only when the database
 // responds again, so a later ping would always succeed.
-type timeoutWatch struct {
+type TimeoutWatch struct {
 	unitOfWork *Transactions
 	ctx        context.Context // of the run
 	cancelPing func() bool     // cancels the ping that waits for the timeout
@@ -31,9 +31,9 @@ type timeoutWatch struct {
 	reachable bool // the result of the ping; valid after pingOnce
 }
 
-// WatchTimeout starts the watch for a run with the context ctx. The caller must call stop when the run has ended.
+// WatchTimeout starts the watch for a run with the context ctx. The caller must call Stop when the run has ended.
 // It returns nil if the run has no time limit.
-func (u *Transactions) WatchTimeout(ctx context.Context, msg *message.Message) *timeoutWatch {
+func (u *Transactions) WatchTimeout(ctx context.Context, msg *message.Message) *TimeoutWatch {
 	// A subscriber's ack deadline is a time limit too, but the context does not always show it. Some subscribers just
 	// cancel the context when the ack is overdue.
 	_, hasDeadline := deadlineOf(ctx, msg)
@@ -43,13 +43,13 @@ func (u *Transactions) WatchTimeout(ctx context.Context, msg *message.Message) *
 		return nil
 	}
 
-	w := &timeoutWatch{unitOfWork: u, ctx: ctx}
+	w := &TimeoutWatch{unitOfWork: u, ctx: ctx}
 	w.cancelPing = context.AfterFunc(ctx, func() { w.expiredDuringOutage() }) // pings now, and keeps the result
 	return w
 }
 
 // Stop ends the watch. w may be nil.
-func (w *timeoutWatch) Stop() {
+func (w *TimeoutWatch) Stop() {
 	if w != nil {
 		w.cancelPing()
 	}
@@ -57,7 +57,7 @@ func (w *timeoutWatch) Stop() {
 
 // excuseIfOutage returns err, the error of the run. It marks err as an interruption if the run has timed out while the
 // database was unreachable. w may be nil.
-func (w *timeoutWatch) excuseIfOutage(err error) error {
+func (w *TimeoutWatch) excuseIfOutage(err error) error {
 	if w == nil || !isExcusable(err) {
 		return err
 	}
@@ -67,9 +67,9 @@ func (w *timeoutWatch) excuseIfOutage(err error) error {
 	return interruptedByOutage(err)
 }
 
-// ExcuseWithoutTx is like [timeoutWatch.excuseIfOutage] for a handler that has no transaction, whose failure would
+// ExcuseWithoutTx is like [TimeoutWatch.excuseIfOutage] for a handler that has no transaction, whose failure would
 // reveal an outage. It therefore also covers a timeout that the handler has set itself.
-func (u *Transactions) ExcuseWithoutTx(ctx context.Context, watch *timeoutWatch, err error) error {
+func (u *Transactions) ExcuseWithoutTx(ctx context.Context, watch *TimeoutWatch, err error) error {
 	// The run's own context has ended, so the watch knows whether the database was reachable at that moment.
 	if ctx.Err() != nil {
 		return watch.excuseIfOutage(err)
@@ -96,7 +96,7 @@ func interruptedByOutage(err error) error {
 
 // expiredDuringOutage reports whether the run has timed out while the database was unreachable. Its first call after
 // the timeout pings the database. Later calls wait for that result.
-func (w *timeoutWatch) expiredDuringOutage() bool {
+func (w *TimeoutWatch) expiredDuringOutage() bool {
 	if !timedOut(w.ctx) {
 		return false
 	}

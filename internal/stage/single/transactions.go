@@ -43,6 +43,7 @@ type TxConfig struct {
 	Consumer             func(*message.Message) string
 }
 
+// SetDefaults fills in the fields that are zero, and makes the logger summarize repeated errors.
 func (c *TxConfig) SetDefaults() {
 	c.Retries = cmp.Or(c.Retries, 10)
 	c.WaitInitial = cmp.Or(c.WaitInitial, time.Second)
@@ -51,16 +52,6 @@ func (c *TxConfig) SetDefaults() {
 	if c.Consumer == nil {
 		c.Consumer = inboxkey.DefaultConsumer
 	}
-}
-
-// SetDefaultsFor is like setDefaults, but Consumer defaults to that of cfg. batch.Shared and batch.New name a transaction of
-// several messages after the inbox's consumer. If their separate transactions had another name, the pool would count
-// them as a second consumer, with its own share of the connections.
-func (c *TxConfig) SetDefaultsFor(cfg inboxkey.Config) {
-	if c.Consumer == nil {
-		c.Consumer = cfg.Consumer
-	}
-	c.SetDefaults()
 }
 
 const (
@@ -76,8 +67,8 @@ func UnitOfWork(work *uow.UnitOfWork, cfg TxConfig) message.HandlerMiddleware {
 	return NewTransactions(work, cfg).Wrap
 }
 
-// Transactions is the state that the deliveries of one [UnitOfWork] middleware share. batch.Shared, batch.New and
-// leased.New also use it, for the transactions of single messages.
+// Transactions runs the transactions of one stage, each for one message. Its fields are the state that those
+// messages share.
 type Transactions struct {
 	work        *uow.UnitOfWork
 	cfg         TxConfig
@@ -195,7 +186,7 @@ type txRunner struct {
 
 	// These fields describe all calls of runWithConflictRetries.
 	reachedHandler bool          // a failed transaction has got past the deduplication; see trackAbandonedStatement
-	timeout        *timeoutWatch // nil until a transaction has begun, and without a time limit
+	timeout        *TimeoutWatch // nil until a transaction has begun, and without a time limit
 
 	lostTransactions int                         // see maxLostTransactions
 	outageBackoff    *backoff.ExponentialBackOff // allocated only during an outage

@@ -1,3 +1,4 @@
+// Package tracing records the OpenTelemetry span of a delivery.
 package tracing
 
 import (

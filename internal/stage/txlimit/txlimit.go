@@ -1,3 +1,5 @@
+// Package txlimit subjects the transactions of handlers and dead hooks to package connpool, which limits how many are
+// open. It logs the problems that connpool reports about them.
 package txlimit
 
 import (

@@ -1,0 +1,51 @@
+package failure_test
+
+import (
+	"context"
+	"fmt"
+	"testing"
+
+	"github.com/ThreeDotsLabs/watermill/message"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
+)
+
+func TestA12_RecoverMakesPanicsErrors(t *testing.T) {
+	for _, value := range []any{"text", stagetest.ErrPlanned, 42} {
+		err := stagetest.Call(t, failure.Recover(func(msg *message.Message) ([]*message.Message, error) {
+			// An inner middleware may not restore the context after a panic.
+			msg.SetContext(context.Background())
+			panic(value)
+		}), "m")
+		require.ErrorContains(t, err, fmt.Sprint(value))
+	}
+
+	produced := []*message.Message{message.NewMessage("produced", nil)}
+	handler := failure.Recover(func(*message.Message) ([]*message.Message, error) { return produced, nil })
+	got, err := handler(message.NewMessage("m", nil))
+	require.NoError(t, err)
+	require.Equal(t, produced, got)
+}
+
+func TestA20_EndedDeliveryIsInterrupted(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+
+	deliver := func(result error) error {
+		_, err := middleware.Interrupted(stagetest.Returning(result))(message.NewMessageWithContext(ctx, "m", nil))
+		return err
+	}
+
+	err := deliver(stagetest.ErrPlanned)
+	require.ErrorIs(t, err, inbox.ErrInterrupted)
+	require.ErrorIs(t, err, stagetest.ErrPlanned)
+
+	require.NoError(t, deliver(nil), "what is done is done")
+
+	// The error of a delivery that is not canceled stays unchanged.
+	require.Equal(t, stagetest.ErrPlanned, stagetest.Call(t, middleware.Interrupted(stagetest.Returning(stagetest.ErrPlanned)), "m"))
+}
