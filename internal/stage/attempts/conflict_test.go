@@ -1,12 +1,14 @@
 package attempts_test
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -51,4 +53,23 @@ func TestConflictIsNotLoggedAsAHandlersFailure(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, 1, b.Log.Count("error", "message_dead_invalid"), b.Log)
 	require.Zero(t, b.Log.Count("error", "handler_failed"), b.Log)
+}
+
+func TestConflictsAreWarnedOfOncePerConsumer(t *testing.T) {
+	b := stagetest.NewBench(t)
+	handler := b.WithAttempts(middleware.AttemptsConfig{}, stagetest.WriteEffect)
+	warnings := func() int { return strings.Count(b.Log.String(), "event="+identity.LogIDReused.Event) }
+
+	for range 2 {
+		require.NoError(t, stagetest.Call(t, handler, "m"))
+	}
+	require.Zero(t, warnings(), "a duplicate is no conflict")
+
+	for _, payload := range []string{"second", "third"} {
+		_, err := handler(message.NewMessageWithContext(t.Context(), "m", []byte(payload)))
+		require.NoError(t, err)
+	}
+
+	require.Equal(t, 1, warnings(), b.Log)
+	require.Len(t, b.Dead(t), 2)
 }

@@ -3,12 +3,14 @@ package failure_test
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"testing"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
@@ -48,4 +50,30 @@ func TestA20_EndedDeliveryIsInterrupted(t *testing.T) {
 
 	// The error of a delivery that is not canceled stays unchanged.
 	require.Equal(t, stagetest.ErrPlanned, stagetest.Call(t, middleware.Interrupted(stagetest.Returning(stagetest.ErrPlanned)), "m"))
+}
+
+func TestOnlyTheLibrarysErrorsStayTransient(t *testing.T) {
+	own := stagetest.Call(t, failure.CountAsAttempts(stagetest.Returning(inbox.ErrInFlight)), "m")
+	marked := stagetest.Call(t, failure.CountAsAttempts(stagetest.Returning(pipeline.MarkAsLibraryError(inbox.ErrInFlight))), "m")
+
+	require.False(t, inbox.Transient(own))
+	require.True(t, inbox.Transient(marked))
+}
+
+func TestNackFailsARunThatReturnsNil(t *testing.T) {
+	msg := message.NewMessage("m", nil)
+	require.NoError(t, failure.OrNack(msg, nil))
+
+	msg.Nack()
+
+	require.ErrorIs(t, failure.OrNack(msg, nil), pipeline.ErrNacked)
+	require.Equal(t, stagetest.ErrPlanned, failure.OrNack(msg, stagetest.ErrPlanned))
+}
+
+func TestErrorWhoseTextPanicsIsReplaced(t *testing.T) {
+	var typedNil *strconv.NumError
+
+	err := failure.OrNack(message.NewMessage("m", nil), typedNil)
+
+	require.ErrorContains(t, err, "whose Error method panics")
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
@@ -14,6 +15,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/single"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
@@ -109,3 +112,25 @@ func TestB8_StoreThatAsksSeveralStoresAtOnce(t *testing.T) {
 }
 
 func alwaysRedelivered(*message.Message) bool { return true }
+
+func TestMessageOfAFormerNameIsSkippedOnceItsLookupSucceeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := stagetest.NewBench(t)
+		lookups := 0
+		failsOnce := func(_ context.Context, key inbox.Key, _ *delivery.Firsts) (bool, error) {
+			lookups++
+			if lookups == 1 {
+				return false, stagetest.ErrPlanned
+			}
+			return key.MessageID == "old", nil
+		}
+		inner := b.WithInbox(stagetest.WithoutOutput(stagetest.WriteEffect))
+		handler := single.SeenFormerly(failsOnce, inboxkey.Config(b.Config), nil)(inner)
+
+		require.NoError(t, stagetest.Call(t, handler, "old"))
+		require.NoError(t, stagetest.Call(t, handler, "new"))
+
+		b.RequireEffects(t, "new")
+		require.Equal(t, 1, b.Log.Count("error", "former_consumer_lookup_failed"), b.Log)
+	})
+}

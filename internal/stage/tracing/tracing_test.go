@@ -1,6 +1,7 @@
 package tracing_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -17,11 +18,13 @@ import (
 	"go.opentelemetry.io/otel/trace/noop"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/tracing"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
+	"github.com/watermill-inbox/watermill-inbox/middleware"
 )
 
 // traces installs a recording tracer provider for the test. It sets the global provider, because the library uses it.
@@ -140,5 +143,23 @@ func TestAllocationsOfADelivery(t *testing.T) {
 
 		require.LessOrEqual(t, allocations, c.most, name)
 		t.Logf("%s: %v", name, allocations)
+	}
+}
+
+func TestC12_SpanClassifiesItsError(t *testing.T) {
+	for want, err := range map[string]error{
+		"transient":          inbox.ErrInterrupted,
+		"permanent":          middleware.Permanent(stagetest.ErrPlanned),
+		"timeout":            context.DeadlineExceeded,
+		telemetry.ErrorOther: stagetest.ErrPlanned,
+	} {
+		t.Run(want, func(t *testing.T) {
+			spans, _ := traces(t)
+
+			got := stagetest.Call(t, tracing.Spans(inboxkey.Config{})(stagetest.Returning(err)), "m")
+
+			require.Equal(t, err, got)
+			require.Contains(t, spans.Ended()[0].Attributes(), attribute.String("error.type", want))
+		})
 	}
 }

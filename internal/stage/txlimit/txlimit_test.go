@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
+	"github.com/watermill-inbox/watermill-inbox/internal/stage/txlimit"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
@@ -312,4 +314,27 @@ func TestA24_StallIsLogged(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestWeakIsolationIsLoggedOncePerConsumer(t *testing.T) {
+	log := testlog.New()
+	limit := &txlimit.Limit{Logger: log}
+
+	for _, consumer := range []string{"billing", "billing", "shipping"} {
+		accepted := limit.ReportWeakIsolation(consumer, sql.LevelSerializable, sql.LevelReadCommitted)
+		require.False(t, accepted)
+	}
+
+	require.Equal(t, 2, strings.Count(log.String(), "isolation_level_ignored"), log)
+}
+
+func TestRequestLeavesTheTransactionOfItsContext(t *testing.T) {
+	b := stagetest.NewBench(t)
+
+	err := b.Work.Do(t.Context(), func(ctx context.Context) error {
+		_, err := uow.Tx[*sql.Tx](new(txlimit.Limit).Request(ctx, "consumer", 0))
+		return err
+	})
+
+	require.ErrorIs(t, err, uow.ErrNoTransaction)
 }
