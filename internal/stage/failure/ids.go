@@ -12,6 +12,7 @@ import (
 // roll it back once more.
 type IDs struct{ ids bounded.Map[string, bool] }
 
+// Has reports whether id is in the set.
 func (f *IDs) Has(id string) bool {
 	_, found := f.ids.Get(id)
 	return found

@@ -74,7 +74,7 @@ func (b *Bench) Column(t *testing.T, query string) (column []string) {
 
 	rows, err := b.DB.QueryContext(context.Background(), query)
 	require.NoError(t, err)
-	defer rows.Close()
+	defer func() { require.NoError(t, rows.Close()) }()
 
 	for rows.Next() {
 		var value string

@@ -26,7 +26,7 @@ func StartRouter(t *testing.T, handler message.NoPublishHandlerFunc, chain ...me
 
 	s := NewSource()
 	r.AddMiddleware(chain...)
-	r.AddNoPublisherHandler("consumer", "topic", s, handler)
+	r.AddConsumerHandler("consumer", "topic", s, handler)
 	testutil.Run(t, r)
 
 	return s

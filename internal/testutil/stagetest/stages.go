@@ -37,7 +37,7 @@ func (b *Bench) DeliverStored(t *testing.T, handler message.NoPublishHandlerFunc
 	r, err := message.NewRouter(message.RouterConfig{CloseTimeout: LongWait}, nil)
 	require.NoError(t, err)
 	r.AddMiddleware(middlewares...)
-	r.AddNoPublisherHandler("stored", "topic", stored, handler)
+	r.AddConsumerHandler("stored", "topic", stored, handler)
 	testutil.Run(t, r)
 }
 
