@@ -107,7 +107,7 @@ type sharedStage struct {
 	alone        message.HandlerFunc  // next with the inbox and outbox stages, for a separate transaction
 	inbox        *single.InboxRows    // provides the metrics, logs and commit checks of Inbox
 	tx           *single.Transactions // runs the separate transactions, and learns how long the handler takes
-	failedBefore failure.IDs
+	failedBefore failure.IDs          // these messages get separate transactions, so that they do not roll back others again
 
 	memberQueue    // its mutex also guards the fields below
 	leaders        map[*leader]bool

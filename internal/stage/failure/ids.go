@@ -4,12 +4,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/bounded"
 )
 
-// IDs is the set of IDs of messages that failed, or whose context was canceled, while they
-// were handled separately. These messages keep getting separate transactions until they stop
-// failing, so that they do not roll back other messages again.
+// IDs is a set of the IDs of messages whose latest run has failed, for a stage that treats such a message
+// differently until it succeeds.
 //
-// The set is limited in size. A message whose ID is evicted can share a transaction again, and may
-// roll it back once more.
+// The set is limited in size, so any ID can be missing.
 type IDs struct{ ids bounded.Map[string, bool] }
 
 // Has reports whether id is in the set.
