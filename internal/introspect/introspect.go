@@ -11,6 +11,7 @@
 package introspect
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"reflect"
@@ -57,31 +58,31 @@ func typeOf(t reflect.Type) Type {
 func (t Type) In(path string) bool {
 	// The elements of both paths are compared from the end.
 	rest := t.Package
-	for path != "" && rest != "" {
-		var got string
-		rest, got = cutLast(rest)
-		before, want := cutLast(path)
+	for {
+		parent, got, hasParent := strings.CutLast(rest, "/")
+		before, want, wantsMore := strings.CutLast(path, "/")
+
+		// A path without a slash is its own last element.
+		got = cmp.Or(got, rest)
+		want = cmp.Or(want, path)
 
 		isFork := strings.HasPrefix(want, "watermill-") && strings.HasPrefix(got, want+"-")
-		if got == want || isFork {
-			path = before
-			continue
+		matches := got == want || isFork
+		if matches && !wantsMore {
+			return true
 		}
 
 		// An element such as "v3" is skipped, so that path matches every major version.
 		isMajorVersion := strings.TrimRight(got, "0123456789") == "v"
-		if !isMajorVersion {
+		if !hasParent || (!matches && !isMajorVersion) {
 			return false
 		}
+
+		rest = parent
+		if matches {
+			path = before
+		}
 	}
-
-	return path == ""
-}
-
-// cutLast splits an import path before its last element.
-func cutLast(path string) (before, last string) {
-	i := strings.LastIndexByte(path, '/')
-	return path[:max(i, 0)], path[i+1:]
 }
 
 // Is reports whether t has the given name and is [Type.In] the package.
