@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"slices"
 	"strings"
 )
@@ -66,48 +67,41 @@ func splitAtFolds(text string) []segment {
 }
 
 // findBlocks returns the blocks of text down to maxFoldDepth, ordered by their start. It omits the top-level
-// value, whose fold would hide the whole payload. The text is validated first, so the loop can rely on balanced
-// brackets.
+// value, whose fold would hide the whole payload.
 func findBlocks(text string) (found []jsonBlock) {
 	if !json.Valid([]byte(text)) {
 		return nil
 	}
 
-	var open []jsonBlock
-	var line int // the offset of the current line
-	var inString, escaped bool
-	var lineIsBlank bool // whether the current line has only whitespace so far
-	for i, c := range []byte(text) {
-		switch {
-		case inString:
-			// Brackets in a string do not count. The string ends at a quote that no backslash escapes.
-			inString = escaped || c != '"'
-			escaped = !escaped && c == '\\'
-		case c == '"':
-			inString = true
-		case c == '\n':
-			line = i + 1
-		case c == '[' || c == '{':
-			b := jsonBlock{depth: len(open), openingLine: line}
+	decoder := jsontext.NewDecoder(strings.NewReader(text), lenientJSON)
+	var open []int // the offset after each bracket that is still open, innermost last
+	for {
+		token, err := decoder.ReadToken()
+		if err != nil { // the end of the valid text
+			break
+		}
+		offset := int(decoder.InputOffset())
 
-			// contentStart stays 0 if more text follows the bracket on its line. Such a value cannot be folded.
-			if strings.HasPrefix(text[i+1:], "\n") {
-				b.contentStart = i + 2
-			}
-			open = append(open, b)
-		case c == ']' || c == '}':
-			b := open[len(open)-1]
-			open = open[:len(open)-1]
-			b.closingLine = line
+		switch token.Kind() {
+		case jsontext.KindBeginArray, jsontext.KindBeginObject:
+			open = append(open, offset)
+		case jsontext.KindEndArray, jsontext.KindEndObject:
+			depth := decoder.StackDepth()
+			start := open[depth]
+			open = open[:depth]
 
 			// The opening bracket must end its line, and the closing bracket must begin a later one.
-			hasOwnLines := lineIsBlank && b.contentStart > 0 && b.contentStart < b.closingLine
-			if hasOwnLines && b.depth > 0 && b.depth <= maxFoldDepth {
-				found = append(found, b)
+			content := strings.TrimRight(text[start:offset-1], " \t")
+			hasOwnLines := len(content) > 1 && strings.HasPrefix(content, "\n") && strings.HasSuffix(content, "\n")
+			if hasOwnLines && depth > 0 && depth <= maxFoldDepth {
+				found = append(found, jsonBlock{
+					depth:        depth,
+					openingLine:  strings.LastIndexByte(text[:start], '\n') + 1,
+					contentStart: start + 1,
+					closingLine:  start + len(content),
+				})
 			}
 		}
-
-		lineIsBlank = c == '\n' || (lineIsBlank && (c == ' ' || c == '\t'))
 	}
 
 	slices.SortFunc(found, func(a, b jsonBlock) int { return cmp.Compare(a.openingLine, b.openingLine) })

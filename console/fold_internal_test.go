@@ -29,6 +29,7 @@ func TestFoldFindsNestedValues(t *testing.T) {
 	for _, want := range []string{
 		"{\n«  \"a\": [\n«    {\n      \"b\": 1\n»    }\n»  ],\n  \"c\": []\n}",
 		"[\n«\t{\n\t\t\"]\\\"{\": \"\\\\\"\n»«\t}, {\n\t\t\"b\": 2\n»\t}\n]",
+		"{\n  \"a\": \"\xff\",\n«  \"a\": [\n    1\n»  ]\n}",
 		`{"compact":{"a":[1]}}`,
 		"[[\n1], [\n], [1,\n2\n]]",
 		"not JSON [\n[\n1\n]\n]",

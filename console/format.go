@@ -3,9 +3,12 @@ package console
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -33,55 +36,36 @@ func indentLimit(size int) int {
 	return min(base+factor*size, maxFormattedBytes)
 }
 
+// lenientJSON accepts what [json.Valid] accepts, and keeps strings as the sender wrote them.
+var lenientJSON = jsonv2.JoinOptions(
+	jsontext.AllowDuplicateNames(true),
+	jsontext.AllowInvalidUTF8(true),
+	jsontext.PreserveRawStrings(true),
+)
+
 // indentJSON formats JSON like [json.Indent], whose output is unlimited and grows with the square of the
 // nesting depth. It returns false if payload is invalid, or as soon as the output exceeds limit.
 func indentJSON(payload []byte, limit int) (string, bool) {
-	var compact, out bytes.Buffer
-	if json.Compact(&compact, payload) != nil {
+	if !json.Valid(payload) { // the decoder also accepts a sequence of values
 		return "", false
 	}
 
-	var depth int
-	var previous byte // the last byte outside a string
-	var inString, escaped bool
-	for _, c := range compact.Bytes() {
-		if inString {
-			// A string ends at a quote, unless a backslash has escaped that quote.
-			inString = escaped || c != '"'
-			escaped = !escaped && c == '\\'
-		} else {
-			opened := previous == '[' || previous == '{'
-			closes := c == ']' || c == '}'
+	var out strings.Builder
+	decoder := jsontext.NewDecoder(bytes.NewReader(payload), lenientJSON)
+	encoder := jsontext.NewEncoder(&out, lenientJSON, jsontext.WithIndent("  "))
 
-			if opened {
-				depth++
-			}
-			if closes {
-				depth--
-			}
-
-			// A line ends after an opening bracket or a comma, and before a closing bracket. If opened and closes are
-			// both true, the array or object is empty, and stays on its line.
-			if opened != closes || previous == ',' {
-				out.WriteByte('\n')
-				for range depth {
-					out.WriteString("  ")
-				}
-			} else if previous == ':' {
-				out.WriteByte(' ')
-			}
-
-			previous = c
-			inString = c == '"'
+	// The encoder ends the value with a newline, which does not count.
+	for encoder.OutputOffset() <= int64(limit)+1 {
+		token, err := decoder.ReadToken()
+		if err != nil { // the end of the valid payload
+			return strings.TrimSuffix(out.String(), "\n"), true
 		}
-
-		out.WriteByte(c)
-		if out.Len() > limit {
+		if err := encoder.WriteToken(token); err != nil {
 			return "", false
 		}
 	}
 
-	return out.String(), true
+	return "", false
 }
 
 // metadataView is the part of a message's metadata that the console displays.

@@ -11,6 +11,7 @@ import (
 func FuzzE4_IndentMatchesTheStandardLibrary(f *testing.F) {
 	for _, seed := range []string{
 		``, `{`, `1.10`, `"["`, ` [ ] `, `[[],{},[{}],""]`, `{"a":{"b":[1e400,null]},"c":{}}`, `["]]\"[,:","\\",{"\\\"":"<é>"}]`,
+		`1 2`, `{"a":1,"a":2}`, `"\u0041\/\ud800"`, "[\"\xff\"]",
 	} {
 		f.Add([]byte(seed))
 	}

@@ -2,7 +2,7 @@ package search
 
 import (
 	"bytes"
-	"encoding/json"
+	"encoding/json/jsontext"
 )
 
 // spelling is a way to write a JSON value. An operator may search for text as another encoder or the console wrote
@@ -16,36 +16,27 @@ type spelling struct {
 // apply returns compact, which must be valid and compact JSON, in this spelling.
 func (s spelling) apply(compact []byte) []byte {
 	out := make([]byte, 0, len(compact)+len(compact)/4)
-	for len(compact) > 0 {
-		// A token is a whole string or any other single byte, so a colon within a string is not changed.
-		token := compact[:1]
-		if token[0] == '"' {
-			token = firstString(compact)
+	decoder := jsontext.NewDecoder(bytes.NewBuffer(compact), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	for {
+		start := decoder.InputOffset()
+		token, err := decoder.ReadToken()
+		if err != nil { // the end of the valid input
+			return out
 		}
-		compact = compact[len(token):]
 
-		switch {
-		case s.spaceAfterColon && token[0] == ':':
-			out = append(out, ": "...)
-		case s.unescaped && bytes.ContainsRune(token, '\\'):
-			var value string
-			_ = json.Unmarshal(token, &value) // cannot fail: the token is a valid string
-			out = append(out, `"`+value+`"`...)
-		default:
-			out = append(out, token...)
+		// The decoder reads a comma or a colon together with the token that follows it.
+		text := compact[start:decoder.InputOffset()]
+		if separator := text[0]; separator == ',' || separator == ':' {
+			text = text[1:]
+			out = append(out, separator)
+			if separator == ':' && s.spaceAfterColon {
+				out = append(out, ' ')
+			}
 		}
+
+		if s.unescaped && bytes.ContainsRune(text, '\\') {
+			text = []byte(`"` + token.String() + `"`)
+		}
+		out = append(out, text...)
 	}
-
-	return out
-}
-
-// firstString returns the JSON string at the start of data, with its quotes.
-func firstString(data []byte) []byte {
-	end := 1
-	for ; data[end] != '"'; end++ {
-		if data[end] == '\\' {
-			end++ // the escaped character may be a quote
-		}
-	}
-	return data[:end+1]
 }
