@@ -27,14 +27,9 @@ func BunCancelTarget(conn any) (_ *CancelTarget, err error) {
 	}
 
 	r := newFieldReader(inner)
-	config := "conf"
-	if _, missing := r.lookup(config); missing {
-		config = "cfg" // older versions
-	}
-
-	network := r.string(config + ".Network")
-	address := r.string(config + ".Addr")
-	dial := fieldAs[func(context.Context, string, string) (net.Conn, error)](r, config+".Dialer")
+	network := r.string("conf.Network")
+	address := r.string("conf.Addr")
+	dial := fieldAs[func(context.Context, string, string) (net.Conn, error)](r, "conf.Dialer")
 	target := &CancelTarget{
 		PID:    uint32(r.int("processID")),
 		Secret: uint32(r.int("secretKey")),
