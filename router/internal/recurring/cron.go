@@ -3,28 +3,23 @@ package recurring
 import (
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/adhocore/gronx"
 )
 
 // Cron is a cron expression in a time zone. It is safe for concurrent use.
-//
-// Package gronx converts macros and names, and matches the fields. It never evaluates a range or a step, because its
-// versions disagree about where a step ends; see expandTerm. The search for the next tick is in next.go, because gronx
-// does not implement Vixie cron's rules for daylight saving time.
 type Cron struct {
-	fields         []string // the six fields in gronx's normalized form, by position
+	fields         []string // the six fields by position, as normalizeField returns them
 	expandedFields []string // the same fields, with each range and step replaced by a list of its values
 	location       *time.Location
 	matchingValues [weekday + 1]uint64 // by position, bit n is set if n matches; 0 for day and weekday
 }
 
-// The positions of the fields, as gronx numbers them.
+// The positions of the fields.
 const (
 	second = iota
 	minute
@@ -39,30 +34,38 @@ const (
 var fieldSpecs = [...]struct {
 	name     string
 	min, max int
+	names    []string       // of the values, from min
 	special  *regexp.Regexp // the forms that only this field has
 }{
 	second:  {name: "second", max: 59},
 	minute:  {name: "minute", max: 59},
 	hour:    {name: "hour", max: 23},
 	day:     {name: "day of month", min: 1, max: 31, special: regexp.MustCompile(`^L$`)},
-	month:   {name: "month", min: 1, max: 12},
-	weekday: {name: "day of week", max: 7, special: regexp.MustCompile(`^[0-7](L|#[1-5])$`)},
+	month:   {name: "month", min: 1, max: 12, names: monthNames},
+	weekday: {name: "day of week", max: 7, names: weekdayNames, special: regexp.MustCompile(`^[0-7](L|#[1-5])$`)},
 }
 
 var (
-	// gronx ignores the rest of some malformed terms, such as "1-2-3", so their form is checked first.
-	termForm = regexp.MustCompile(`^(?:\*|(\d+)(?:-(\d+))?)(?:/(\d+))?$`)
-	// gronx converts SUN to 0, and would then reject a range such as FRI-SUN.
+	monthNames   = strings.Fields("JAN FEB MAR APR MAY JUN JUL AUG SEP OCT NOV DEC")
+	weekdayNames = strings.Fields("SUN MON TUE WED THU FRI SAT")
+	fullName     = regexp.MustCompile(`\b(?:(?:SUN|MON|TUES|WEDNES|THURS|FRI|SATUR)DAY|` +
+		`JANUARY|FEBRUARY|MARCH|APRIL|JUNE|JULY|AUGUST|SEPTEMBER|OCTOBER|NOVEMBER|DECEMBER)\b`)
+
+	termForm    = regexp.MustCompile(`^(?:\*|(\d+)(?:-(\d+))?)(?:/(\d+))?$`)
 	untilSunday = regexp.MustCompile(`\b([1-6])-0\b`)
-	// gronx knows only the three-letter forms of these names; see shortenNames.
-	fullName = regexp.MustCompile(`(?i)\b(?:(sun|mon|fri)day|(tue)sday|(wed)nesday|(thu)rsday|(sat)urday|` +
-		`(jan)uary|(feb)ruary|(mar)ch|(apr)il|(jun)e|(jul)y|(aug)ust|(sep)tember|(oct)ober|(nov|dec)ember)\b`)
-	// gronx would read "MON" as January, and "JAN" as Monday or as the minute 1.
-	monthName   = regexp.MustCompile(`(?i)jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec`)
-	weekdayName = regexp.MustCompile(`(?i)sun|mon|tue|wed|thu|fri|sat`)
+	yearNumber  = regexp.MustCompile(`\d{4}`)
 )
 
-var macros = []string{"@yearly", "@annually", "@monthly", "@weekly", "@daily", "@midnight", "@hourly"}
+// macros has the six fields of each macro.
+var macros = map[string]string{
+	"@yearly":   "0 0 0 1 1 *",
+	"@annually": "0 0 0 1 1 *",
+	"@monthly":  "0 0 0 1 * *",
+	"@weekly":   "0 0 0 * * 0",
+	"@daily":    "0 0 0 * * *",
+	"@midnight": "0 0 0 * * *",
+	"@hourly":   "0 0 * * * *",
+}
 
 // ParseCron parses an expression of 5 fields, of 6 fields with leading seconds, or a macro. A nil
 // location means UTC. The text of an error is meant to follow the expression.
@@ -76,27 +79,19 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 		return nil, err
 	}
 
-	if err := shortenNames(words); err != nil {
-		return nil, err
-	}
-
-	fields, err := normalizeFields(words)
-	if err != nil {
-		return nil, err
-	}
-
-	c := &Cron{fields: fields, location: location}
-	c.fields[weekday] = untilSunday.ReplaceAllString(c.fields[weekday], "$1-7")
-	for i := range c.fields {
-		if c.fields[i] == "?" {
-			c.fields[i] = "*"
+	c := &Cron{location: location}
+	for i, word := range words {
+		text := normalizeField(i, word)
+		if i == weekday && yearNumber.MatchString(text) {
+			return nil, errors.New("must not contain a year; use 5 fields, or 6 with leading seconds")
 		}
+		c.fields = append(c.fields, text)
 
 		var values []string
-		for term := range strings.SplitSeq(c.fields[i], ",") {
+		for term := range strings.SplitSeq(text, ",") {
 			termValues, valid := expandTerm(i, term)
 			if !valid {
-				return nil, fieldError(i, words[i]) // macros are valid, so words has every field
+				return nil, fieldError(i, word)
 			}
 			values = append(values, termValues...)
 		}
@@ -112,19 +107,17 @@ func ParseCron(expression string, location *time.Location) (*Cron, error) {
 	return c, nil
 }
 
-// splitExpression returns the six fields of an expression, or a single macro that gronx knows.
+// splitExpression returns the six fields of an expression or a macro.
 func splitExpression(expression string) ([]string, error) {
 	words := strings.Fields(expression)
 	text := strings.ToLower(strings.Join(words, " "))
 
 	switch {
-	case text == "@midnight":
-		return []string{"@daily"}, nil
-	case slices.Contains(macros, text):
-		return words, nil
+	case macros[text] != "":
+		return strings.Fields(macros[text]), nil
 	case strings.HasPrefix(text, "@"):
 		return nil, fmt.Errorf(`is not a known macro; use one of %s, or an expression such as "*/5 * * * *"`,
-			strings.Join(macros, ", "))
+			strings.Join(slices.Sorted(maps.Keys(macros)), ", "))
 	case strings.HasPrefix(text, "tz="), strings.HasPrefix(text, "cron_tz="):
 		return nil, errors.New("must not contain a time zone; set Location instead")
 	case len(words) == 5: // fires at second 0
@@ -140,64 +133,34 @@ func splitExpression(expression string) ([]string, error) {
 	return words, nil
 }
 
-// shortenNames replaces the full names of months and weekdays in words with their first three letters. It
-// rejects a name in the wrong field.
-func shortenNames(words []string) error {
-	isMacro := len(words) == 1 // "@monthly" contains "mon"
-
-	for i, word := range words {
-		words[i] = fullName.ReplaceAllStringFunc(word, func(name string) string { return name[:3] })
-
-		misplacedMonth := i != month && monthName.MatchString(word)
-		misplacedWeekday := i != weekday && weekdayName.MatchString(word)
-		if !isMacro && (misplacedMonth || misplacedWeekday) {
-			return fieldError(i, word)
-		}
+// normalizeField returns a field's text in upper case, with numbers for the field's names and "*" for "?". The result
+// is stored in a [definition], so its form must not change.
+func normalizeField(field int, text string) string {
+	if text == "?" {
+		return "*"
 	}
 
-	return nil
+	text = strings.ToUpper(text)
+	text = fullName.ReplaceAllStringFunc(text, func(name string) string { return name[:3] })
+
+	f := fieldSpecs[field]
+	for i, name := range f.names {
+		text = strings.ReplaceAll(text, name, strconv.Itoa(f.min+i))
+	}
+
+	// SUN has become 0, but a range such as FRI-SUN must ascend.
+	if field == weekday {
+		text = untilSunday.ReplaceAllString(text, "$1-7")
+	}
+
+	return text
 }
 
-// normalizeFields returns the six fields of words in gronx's normalized form: in upper case, with numbers for names.
-func normalizeFields(words []string) ([]string, error) {
-	isMacro := len(words) == 1
-	if isMacro {
-		return gronx.Segments(words[0])
-	}
-
-	// Later versions of gronx reject some invalid syntax here, but do not name the field. Each field is therefore
-	// converted separately, in an expression whose other fields are wildcards.
-	fields := make([]string, len(words))
-	for i, word := range words {
-		expression := slices.Repeat([]string{"*"}, len(words))
-		expression[i] = word
-
-		segments, err := gronx.Segments(strings.Join(expression, " "))
-		if err != nil {
-			return nil, fieldError(i, word)
-		}
-
-		// gronx adds a field if it takes four digits in the last one for a year.
-		if len(segments) != len(words) {
-			return nil, errors.New("must not contain a year; use 5 fields, or 6 with leading seconds")
-		}
-
-		fields[i] = segments[i]
-	}
-
-	return fields, nil
-}
-
-// setMatchingValues sets c.matchingValues, so that the search for a tick can test a bit instead of calling gronx. gronx
-// matches only whole times, so each value is tested with a sample time. The 60 samples cover every second, minute, hour
-// and month, because time.Date normalizes a month that is out of range.
+// setMatchingValues sets c.matchingValues, so that the search for a tick can test a bit instead of reading a list.
 func (c *Cron) setMatchingValues() {
-	for n := range 60 {
-		at := time.Date(2000, time.Month(n), 1, n%24, n, n, 0, time.UTC)
-		valueByField := map[int]int{second: n, minute: n, hour: at.Hour(), month: int(at.Month())}
-
-		for field, value := range valueByField {
-			if c.matches(field, at) {
+	for _, field := range []int{second, minute, hour, month} {
+		for value := fieldSpecs[field].min; value <= fieldSpecs[field].max; value++ {
+			if c.hasAnyTerm(field, strconv.Itoa(value)) {
 				c.matchingValues[field] |= 1 << value
 			}
 		}
@@ -263,12 +226,42 @@ func expandTerm(field int, term string) (values []string, valid bool) {
 	return values, true
 }
 
-// matches reports whether the wall-clock time at matches one field.
-func (c *Cron) matches(field int, at time.Time) bool {
-	var checker gronx.SegmentChecker
-	checker.SetRef(at)
-	due, _ := checker.CheckDue(c.expandedFields[field], field) // ParseCron has validated the field
-	return due
+// hasAnyTerm reports whether the expanded field has "*" or one of terms.
+func (c *Cron) hasAnyTerm(field int, terms ...string) bool {
+	for term := range strings.SplitSeq(c.expandedFields[field], ",") {
+		if term == "*" || slices.Contains(terms, term) {
+			return true
+		}
+	}
+	return false
+}
+
+// dayTerms returns the terms that select the date of t in the day of the month.
+func dayTerms(t time.Time) []string {
+	terms := []string{strconv.Itoa(t.Day())}
+	if isLastDay := t.AddDate(0, 0, 1).Month() != t.Month(); isLastDay {
+		terms = append(terms, "L")
+	}
+	return terms
+}
+
+// weekdayTerms returns the terms that select the date of t in the day of the week.
+func weekdayTerms(t time.Time) (terms []string) {
+	numbers := []string{strconv.Itoa(int(t.Weekday()))}
+	if t.Weekday() == time.Sunday {
+		numbers = append(numbers, "7")
+	}
+
+	occurrence := strconv.Itoa((t.Day()-1)/7 + 1)
+	isLastOccurrence := t.AddDate(0, 0, 7).Month() != t.Month()
+	for _, number := range numbers {
+		terms = append(terms, number, number+"#"+occurrence)
+		if isLastOccurrence {
+			terms = append(terms, number+"L")
+		}
+	}
+
+	return terms
 }
 
 // startsWithWildcard reports whether the field starts with "*", as "*/5" also does. The rules for clock changes and for

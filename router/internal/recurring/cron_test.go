@@ -32,6 +32,9 @@ func TestF4_Ticks(t *testing.T) {
 		{"0 0 13 * fri", "UTC", "2027-01-07T00:00:00Z", "01-08T00:00:00+00 01-13T00:00:00+00"},
 		{"0 0 l * *", "UTC", "2028-02-01T00:00:00Z", "02-29T00:00:00+00 03-31T00:00:00+00"},
 		{"0 0 * * mon#2,5L", "UTC", "2027-01-01T00:00:00Z", "01-11T00:00:00+00 01-29T00:00:00+00"},
+		{"0 0 * * 7#1,sunL", "UTC", "2027-02-01T00:00:00Z", "02-07T00:00:00+00 02-28T00:00:00+00 03-07T00:00:00+00"},
+		{"0 0 * * 0#5", "UTC", "2027-01-01T00:00:00Z", "01-31T00:00:00+00 05-30T00:00:00+00"},
+		{"0 0 * * 7L", "UTC", "2027-01-01T00:00:00Z", "01-31T00:00:00+00 02-28T00:00:00+00"},
 		{"*/20 * * * * *", "UTC", "2027-01-01T00:00:20.5Z", "01-01T00:00:40+00 01-01T00:01:00+00"},
 		{" @Midnight ", "UTC", "2027-01-01T00:00:00Z", "01-02T00:00:00+00"},
 		{"@MONTHLY", "UTC", "2027-01-01T00:00:00Z", "02-01T00:00:00+00"},
@@ -48,7 +51,6 @@ func TestF4_Ticks(t *testing.T) {
 	}
 }
 
-// Versions of gronx disagree about some of these steps.
 func TestF4_WeekdaySteps(t *testing.T) {
 	saturday := time.Date(2027, 1, 2, 12, 0, 0, 0, time.UTC)
 
@@ -83,14 +85,35 @@ func TestF4_WeekdaySteps(t *testing.T) {
 	}
 }
 
-// gronx gets only single values, so no version of it decides where a step ends. The stored definition has the
-// original fields, as in earlier releases.
+// The stored definition has the original fields, as in earlier releases.
 func TestF4_StepsAreExpandedInEveryField(t *testing.T) {
 	cron, err := ParseCron("10/25 0/30 5/9 1/15,L FEB/5 MON/2,6L", nil)
 	require.NoError(t, err)
 
 	assert.Equal(t, []string{"10,35", "0,30", "5,14,23", "1,16,31,L", "2,7,12", "1,3,5,6L"}, cron.expandedFields)
 	assert.Equal(t, "10/25 0/30 5/9 1/15,L 2/5 1/2,6L", (&Schedule{Cron: cron}).newDefinition().cron)
+}
+
+// Other releases read the stored definition, and compare it with their own.
+func TestF4_MacrosAndNamesAreStoredAsNumbers(t *testing.T) {
+	for expression, want := range map[string]string{
+		"@yearly":   "0 0 0 1 1 *",
+		"@annually": "0 0 0 1 1 *",
+		"@monthly":  "0 0 0 1 * *",
+		"@weekly":   "0 0 0 * * 0",
+		"@daily":    "0 0 0 * * *",
+		"@midnight": "0 0 0 * * *",
+		"@hourly":   "0 0 * * * *",
+
+		"0 0 l * fri-sun": "0 0 0 L * 5-7",
+		"0 0 * * sunday,monday,tuesday,wednesday,thursday,friday,saturday": "0 0 0 * * 0,1,2,3,4,5,6",
+		"0 0 * january,february,march,april,may,june *":                    "0 0 0 * 1,2,3,4,5,6 *",
+		"0 0 * july,august,september,october,november,december *":          "0 0 0 * 7,8,9,10,11,12 *",
+	} {
+		cron, err := ParseCron(expression, nil)
+		require.NoError(t, err, expression)
+		assert.Equal(t, want, (&Schedule{Cron: cron}).newDefinition().cron, expression)
+	}
 }
 
 func TestF4_InvalidExpressions(t *testing.T) {

@@ -104,10 +104,13 @@ func (c *Cron) nextWallTime(from, until time.Time) (wall time.Time, found bool) 
 
 // matchesDay applies cron's rule that one of the day fields suffices if neither starts with "*".
 func (c *Cron) matchesDay(t time.Time) bool {
+	dayMatches := c.hasAnyTerm(day, dayTerms(t)...)
+	weekdayMatches := c.hasAnyTerm(weekday, weekdayTerms(t)...)
+
 	if c.startsWithWildcard(day) || c.startsWithWildcard(weekday) {
-		return c.matches(day, t) && c.matches(weekday, t)
+		return dayMatches && weekdayMatches
 	}
-	return c.matches(day, t) || c.matches(weekday, t)
+	return dayMatches || weekdayMatches
 }
 
 // lastTicks returns the latest n ticks in the interval (after, until], oldest first. Next can only search forward, so

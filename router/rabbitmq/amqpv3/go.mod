@@ -11,7 +11,6 @@ require (
 )
 
 require (
-	github.com/adhocore/gronx v1.20.17 // indirect
 	github.com/cenkalti/backoff/v3 v3.2.2 // indirect
 	github.com/cenkalti/backoff/v5 v5.0.3 // indirect
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
