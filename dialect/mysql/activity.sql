@@ -1,5 +1,5 @@
--- Statements for the message counts that the console shows, for MySQL and MariaDB. The PostgreSQL
--- file documents their arguments and results.
+-- Statements for the message counts that the console shows, for MySQL and MariaDB.
+-- The contracts are in ../postgres/activity.sql.
 
 -- name: add_counts
 INSERT INTO inbox_schema_activity (box, minutes, minute_at, name, processed, failed, dead, active_at)

@@ -1,5 +1,5 @@
--- Statements for the errors of each message's last attempts, for MySQL and MariaDB. The PostgreSQL
--- file documents their arguments and results.
+-- Statements for the errors of each message's last attempts, for MySQL and MariaDB.
+-- The contracts are in ../postgres/attempts.sql.
 
 -- Starts an INSERT that waits at most a second for a locked table. On MariaDB, the limit also
 -- applies to row locks.

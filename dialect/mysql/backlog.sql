@@ -1,8 +1,8 @@
--- Reads of the backlog in inbox_stored, for MySQL and MariaDB. postgres/backlog.sql documents the
--- arguments and results.
+-- Reads of the backlog in inbox_stored, for MySQL and MariaDB.
+-- The contracts are in ../postgres/backlog.sql.
 --
--- A derived table cannot refer to the outer query, so count_queues cannot filter or aggregate the
--- first $1 rows of a queue. It omits the queues for which that would be necessary.
+-- A derived table cannot refer to the outer query, so count_queues cannot filter or aggregate the first $1
+-- rows of a queue. It omits the queues for which that would be necessary.
 
 -- The earliest due time relies on the index order, because ORDER BY would sort all matching rows.
 -- name: count_queues

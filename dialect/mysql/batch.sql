@@ -1,18 +1,12 @@
 -- Statements that insert several inbox rows together, for MySQL and MariaDB.
+-- The contracts are in ../postgres/batch.sql.
 
--- Inserts the inbox rows of several messages, skipping each message whose ID or idempotency key
--- already has a row. Returns one row per inserted message: a JSON array that contains its ID, and
--- an empty string.
+-- It returns one row per inserted message: a JSON array that contains its ID, and an empty string.
 --
--- Arguments:
---   $1  lock wait timeout (ignored)
---   $2  consumer
---   $3  JSON array of {n, id, tenant, key, digest}, where n is the message's position
---
--- The statement first finds the new messages. It inserts their inbox rows in ID order and then the
--- rows that reserve their idempotency keys, so that two transactions with the same messages cannot
--- deadlock. If another transaction commits one of the rows in between, the library runs the
--- statement again, which then skips the duplicate.
+-- The statement first finds the new messages. It inserts their inbox rows in ID order and then the rows
+-- that reserve their idempotency keys, so that two transactions with the same messages cannot deadlock. If
+-- another transaction commits one of the rows in between, the library runs the statement again, which then
+-- skips the duplicate.
 -- name: insert_inbox_rows
 {whole} SELECT JSON_ARRAYAGG(JSON_OBJECT('id', CONVERT(g.id USING utf8mb4), 'tenant', CONVERT(g.tenant USING utf8mb4), 'key', CONVERT(g.k USING utf8mb4),
                                          'digest', g.digest)) INTO @inbox_new
@@ -33,10 +27,6 @@ SELECT JSON_ARRAY(CONVERT(g.id USING utf8mb4)), '' FROM {new_rows @inbox_new};
 JSON_TABLE({1}, '$[*]' COLUMNS (id VARBINARY(255) PATH '$.id', tenant VARBINARY(255) PATH '$.tenant', k VARBINARY(255) PATH '$.key',
     digest BIGINT PATH '$.digest')) AS g
 
--- For each message that insert_inbox_rows skipped, returns n and the result of find_inbox_row. A message
--- whose row no longer exists is omitted.
---
--- Arguments: $1 consumer, $2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_inbox_rows
 SELECT STRAIGHT_JOIN g.n, m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest
 FROM {ids $2}

@@ -1,5 +1,5 @@
 -- Statements that replay or give up a page of stored messages, for MySQL and MariaDB.
--- postgres/bulk.sql documents their arguments and results.
+-- The contracts are in ../postgres/bulk.sql.
 
 -- The table that this file's statements work on. Shared SQL fragments in parts.sql refer to it as
 -- {table}.
@@ -55,8 +55,8 @@ SET o.consumer = {consumer}, o.state = 'dead', o.metadata = COALESCE(g.metadata,
     o.must_run = TRUE, o.due_at = {now}, o.finished_at = {now}, o.lane = NULL, {unleased},
     o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL;
 
--- The first two steps take the lock of the part alone for each message from a broker. See superseded
--- in dead.sql for the last condition on an accepted message.
+-- The first two steps take the lock of the part alone for each message from a broker. See superseded in
+-- dead.sql for the last condition on an accepted message.
 -- name: replay_stored_rows
 INSERT INTO inbox_messages (consumer, message_id)
 SELECT x.queue, x.id FROM (SELECT {retry_queue o.consumer} AS queue, o.message_id AS id FROM {records $1} WHERE g.broker {ranged NULL, NULL}) AS x

@@ -1,5 +1,5 @@
--- Console statements for MySQL and MariaDB. postgres/console.sql documents their arguments and
--- results. parts.sql and planner.sql have the parts that they share with other files.
+-- Console statements for MySQL and MariaDB.
+-- The contracts are in ../postgres/console.sql.
 
 -- Counts the rows of the FROM clause {1}, up to a maximum of $1. If there are more than $1 rows, it
 -- returns $1 without counting the rest. Counting a derived table with a LIMIT is not possible here,
@@ -160,9 +160,8 @@ ORDER BY g.at DESC, g.seq DESC;
 FROM (SELECT seq, at, ROW_NUMBER() OVER (ORDER BY at, seq) AS place FROM (SELECT seq, due_at AS at FROM found ORDER BY due_at, seq LIMIT $8) AS l) AS g
 {asked {1}}
 
--- Lists unfinished stored messages, earliest due time first. See postgres/console.sql for the
--- arguments and columns. To limit each queue to $8 rows, it looks up the row at offset $8 and selects
--- the rows that sort before it.
+-- To limit each queue to $8 rows, it looks up the row at offset $8 and selects the rows that sort before
+-- it.
 -- name: list_inbox_unfinished
 {whole} WITH found AS (
     SELECT o.seq, o.due_at
@@ -195,9 +194,8 @@ ORDER BY g.at, g.seq;
 -- part: numbered_by_name
 SELECT consumer, message_id, at, ROW_NUMBER() OVER (ORDER BY at DESC, consumer DESC, message_id DESC) AS place
 
--- Lists the failure records of unprocessed messages, latest failure first. See postgres/console.sql
--- for the arguments and columns. The index on last_failed_at also covers the sort by consumer and
--- message ID, because InnoDB appends the primary key to every secondary index.
+-- The index on last_failed_at also covers the sort by consumer and message ID, because InnoDB appends the
+-- primary key to every secondary index.
 -- name: list_inbox_failing
 SELECT COALESCE(o.seq, r.seq, 0), g.consumer, COALESCE(f.topic, ''), g.message_id, IF(e.ended, '', 'failing'), COALESCE(f.attempts, 0), COALESCE(f.last_error, ''),
        g.at, COALESCE(o.due_at, r.due_at), false, COALESCE(o.tenant_id, r.tenant_id, '')
@@ -240,7 +238,6 @@ SELECT o.seq, o.consumer, {detail IF(o.stripped, NULL, o.finished_at)} FROM inbo
 -- name: read_outbox_message
 SELECT o.seq, '', {detail o.finished_at} FROM outbox_messages AS o WHERE o.seq = $1;
 
--- Returns the highest sequence number in inbox_stored, or 0 if the table is empty.
 -- name: read_inbox_last_number
 SELECT COALESCE(MAX(seq), 0) FROM inbox_stored;
 
@@ -262,7 +259,6 @@ FROM {seqs $1} {row inbox_stored};
 SELECT o.seq, '', {preview}
 FROM {seqs $1} {row outbox_messages};
 
--- Returns the first topic of the outbox that does not sort before $1.
 -- name: find_next_outbox_topic
 SELECT SUBSTRING_INDEX(SUBSTRING(identity, 2), x'00', 1) FROM outbox_messages_ids
 WHERE identity >= CAST(CONCAT('i', $1) AS BINARY) AND identity < 'j' ORDER BY identity LIMIT 1;

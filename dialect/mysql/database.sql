@@ -1,15 +1,11 @@
 -- Statements that inspect the database's configuration, for MySQL and MariaDB.
+-- The contracts are in ../postgres/database.sql.
 
--- Returns the server's version text, by which the library recognizes unsupported engines. Those
--- engines must be able to run this statement.
 -- name: read_server_version
 SELECT VERSION();
 
--- Checks for known configuration problems. Returns one row for each setting that can lose or delay
--- messages. The columns are the check name, the cause and the remedy. The router logs these rows at
--- startup and rejects the check "durability". `watermill-inbox check` prints them.
---
--- On MariaDB, innodb_flush_log_at_trx_commit can also be 3, which is durable.
+-- It also returns the settings that can delay messages. On MariaDB, innodb_flush_log_at_trx_commit can
+-- also be 3, which is durable.
 -- name: list_warnings
 SELECT 'durability',
        'innodb_flush_log_at_trx_commit is not 1: a crash can lose the committed work of messages that were already acked',
@@ -31,8 +27,7 @@ SELECT 'packet size',
        'set max_allowed_packet to 16M or more in the server''s configuration; until then, send large messages one at a time'
 FROM DUAL WHERE @@max_allowed_packet < 9 * 1048576;
 
--- Reports a sequence that is behind the highest seq value in its table. The columns are those of
--- warnings. It is a separate statement, because it fails for a user who cannot read both tables.
+-- It is a separate statement, because it fails for a user who cannot read both tables.
 -- name: list_sequence_warnings
 SELECT 'sequence',
        'the sequence of outbox_messages is behind the highest seq in the table, so inserting new messages can fail',

@@ -1,10 +1,5 @@
 -- Statements that edit a dead message before it is replayed or requeued, for MySQL and MariaDB.
---
--- Before an edit, the original message is saved as a second row in the same table, with a suffix
--- such as " (as it was 1)" on its consumer (inbox) or topic (outbox). That row is stored as
--- processed or published, so it is never delivered. Its finish time is set 30 days in the future.
--- It is therefore purged after 30 days plus the retention of processed or published rows, or never
--- if those rows are not purged.
+-- The contracts are in ../postgres/edit.sql.
 
 -- Locks the dead row with sequence number $1 by updating it. The UPDATE increments attempt only so
 -- that the row counts as affected: with most driver settings, an unchanged row does not. The replay
@@ -22,20 +17,9 @@ FORCE INDEX (PRIMARY) SET payload = COALESCE($2, payload), metadata = COALESCE($
 -- part: until
 {now} + 2592000000000
 
--- Locks a dead inbox message for editing. It affects no row if the message is not dead.
---
--- Arguments: $1 sequence number.
 -- name: lock_inbox_dead
 UPDATE inbox_stored {hold};
 
--- Saves a copy of an inbox message before it is edited, under its consumer name plus a numbered
--- suffix such as " (as it was 1)". It inserts nothing if an earlier edit has used that suffix, and
--- the caller then tries the next number.
---
--- Arguments:
---   $1  sequence number
---   $2  suffix for the copy's consumer
---   $3  editor's name and a newline, which are prepended to the copy's last error
 -- name: save_inbox_original
 {number_in inbox_stored};
 INSERT INTO inbox_stored (seq, consumer, topic, message_id, tenant_id, idempotency_key, ordering_key, payload, metadata, content_type, source, occurred_at,
@@ -46,30 +30,14 @@ FROM inbox_stored AS o
 WHERE o.seq = $1
   AND NOT EXISTS (SELECT 1 FROM inbox_stored AS k FORCE INDEX (inbox_stored_id) WHERE k.consumer = CONCAT(o.consumer, $2) AND k.message_id = o.message_id);
 
--- Replaces the payload, the metadata or both of a dead inbox message.
---
--- Arguments:
---   $1  sequence number
---   $2  new payload, or NULL to keep it
---   $3  new metadata, or NULL to keep it
 -- name: edit_inbox_dead
 UPDATE inbox_stored {change};
 
--- Returns the copy of a dead inbox message that the save_inbox_original statement saved before an edit. The
--- columns are those of list_dead in dead.sql, except that the last is the time of the edit, which
--- the saved row stores in due_at.
---
--- Arguments:
---   $1  sequence number of the saved row
---   $2  text that marks a saved version in the consumer column (rowformat.OriginalMark)
 -- name: read_inbox_original
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key, o.payload, o.metadata, o.content_type, o.source,
        o.occurred_at, o.rejections, o.last_error, o.due_at
 FROM inbox_stored AS o WHERE o.seq = $1 AND o.state = 'processed' AND LOCATE($2, o.consumer) > 0;
 
--- Locks a dead outbox message for editing. It affects no row if the message is not dead.
---
--- Arguments: $1 sequence number.
 -- name: lock_outbox_dead
 UPDATE outbox_messages {hold};
 
@@ -78,15 +46,6 @@ UPDATE outbox_messages {hold};
 -- part: copied
 CONCAT(LEFT(o.topic, 255 - LENGTH($2)), $2)
 
--- Saves a copy of an outbox message before it is edited, under its topic plus a numbered suffix
--- such as " (as it was 1)". It inserts nothing if an earlier edit has used that suffix, and the
--- caller then tries the next number. The copy has no idempotency key, because keys are unique in
--- the outbox.
---
--- Arguments:
---   $1  sequence number
---   $2  suffix for the copy's topic
---   $3  editor's name and a newline, which are prepended to the copy's last error
 -- name: save_outbox_original
 {number_in outbox_messages};
 INSERT INTO outbox_messages_ids (identity, seq)
@@ -99,11 +58,5 @@ SELECT i.seq, {copied}, o.message_id, o.tenant_id, o.ordering_key, o.payload, o.
 FROM outbox_messages AS o STRAIGHT_JOIN outbox_messages_ids AS i FORCE INDEX (PRIMARY) ON i.identity = CONCAT('i', {copied}, 0x00, o.message_id)
 WHERE o.seq = $1 AND i.seq = {first};
 
--- Replaces the payload, the metadata or both of a dead outbox message.
---
--- Arguments:
---   $1  sequence number
---   $2  new payload, or NULL to keep it
---   $3  new metadata, or NULL to keep it
 -- name: edit_outbox_dead
 UPDATE outbox_messages {change};

@@ -1,15 +1,8 @@
--- Statements that mark a message of the durable inbox (stored by Accept, then leased by a
--- subscriber) as processed or dead, for MySQL and MariaDB. The lease token
--- acts as a fencing token: a process that has lost its lease cannot change the message.
+-- Statements that mark a message of the durable inbox (stored by Accept, then leased by a subscriber) as
+-- processed or dead, for MySQL and MariaDB.
+-- The contracts are in ../postgres/fence.sql.
 
--- Marks accepted messages as processed, if their lease tokens are still current. It updates both
--- inbox_stored and inbox_messages. Returns the sequence numbers of the marked messages.
---
--- Arguments: $1 JSON array of {seq, lease_token}.
---
--- This is the first statement of the handler's transaction, so a process whose lease has been taken
--- over cannot commit the handler's writes. The rows stay locked until the transaction ends, and
--- claims skip locked rows.
+-- It returns only the sequence numbers.
 -- name: mark_processed
 {held};
 UPDATE {leases} {row inbox_stored}
@@ -21,12 +14,7 @@ SET o.state = 'processed', o.finished_at = {now}, o.lane = NULL, {unleased},
     o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL
 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
--- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
--- token is no longer current. It also deletes the message's inbox row, so that a replay or a new
--- Accept of the message is not treated as a duplicate. An earlier dead row with the ID is deleted;
--- see superseded in dead.sql.
---
--- Arguments: $1 sequence number, $2 lease token, $3 error text, $4 number of failed deliveries.
+-- An earlier dead row with the ID is deleted; see superseded in dead.sql.
 -- name: mark_claimed_dead
 SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
 DELETE m, k FROM inbox_stored AS o STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = o.consumer AND m.message_id = o.message_id
@@ -40,10 +28,6 @@ SET o.state = 'dead', o.must_run = TRUE, o.finished_at = {now}, o.lane = NULL, o
     o.expired_leases = NULL, o.first_expired_at = NULL, o.last_expired_at = NULL
 WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
 
--- Records that the delivery of a claimed message has started, by removing a suffix from its lease
--- owner. Returns the sequence number, or no row if the lease token is no longer current.
---
--- Arguments: $1 sequence number, $2 lease token, $3 suffix.
 -- name: mark_started
 SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
 UPDATE inbox_stored FORCE INDEX (PRIMARY) SET lease_owner = REPLACE(lease_owner, $3, '') WHERE seq = $1 AND lease_token = $2 AND state = 'leased';

@@ -1,18 +1,6 @@
--- Statements that look up a message by ID or idempotency key, for MySQL and MariaDB. Times are
--- microseconds since the Unix epoch.
---
--- No index starts with the message ID. The statements therefore skip from one consumer or topic to
--- the next in an index that starts with that column, and look up the message for each.
+-- Statements that look up a message by ID or idempotency key, for MySQL and MariaDB.
+-- The contracts are in ../postgres/find.sql.
 
--- Returns every inbox record of a message ID, across all consumers. The first column is the kind of
--- record: 'taken' for inbox_messages, 'stored' for inbox_stored, or 'failed' for inbox_failures.
---
--- Columns: kind, consumer or queue name, state, sequence number, topic, tenant, idempotency key,
--- number of failed deliveries, last error, record time, finish time, lease expiry, current time,
--- whether the row is erased, whether it is stripped, and its digest or 0.
--- The record time is recorded_at for 'taken', due_at for 'stored' and last_failed_at for 'failed'.
---
--- Arguments: $1 message ID.
 -- name: find_message
 {whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now, FALSE, FALSE, COALESCE(m.digest, 0)
 FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
@@ -28,24 +16,12 @@ FROM {consumers_in inbox_failures FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = $1
 ORDER BY 2, 4;
 
--- Returns the names of the queues that have a row with a "reused-" ID.
 -- name: list_reused_queues
 {whole} {select_deep} k.consumer FROM {queues}
 WHERE (SELECT 1 FROM {anew '' AS nothing} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id)
        ON o.consumer >= CONCAT(k.consumer, a.nothing) AND o.consumer <= CONCAT(k.consumer, a.nothing)
           AND o.message_id >= CONCAT('reused-0', a.nothing) AND o.message_id < CONCAT('reused-W', a.nothing) LIMIT 1) IS NOT NULL;
 
--- Returns the "reused-" rows of one message in a queue. Columns: the row's ID, idempotency key and
--- payload. The first query reads the message's range of IDs, and returns only the ID. The second
--- returns candidates among the rows in row format 3, which have no such range.
---
--- Arguments:
---   $1  queue name
---   $2  lowest ID of the message's range
---   $3  ID after that range
---   $4  maximum number of rows to return from that range
---   $5  text that a candidate's metadata contains
---   $6  number of rows to examine for candidates
 -- name: find_reused
 (SELECT message_id, '', NULL FROM inbox_stored FORCE INDEX (inbox_stored_id)
  WHERE consumer = $1 AND message_id >= $2 AND message_id < $3 ORDER BY message_id LIMIT $4)
@@ -56,24 +32,12 @@ SELECT o.message_id, COALESCE(o.idempotency_key, ''), o.payload FROM (
 STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq
 WHERE (o.message_id < $2 OR o.message_id >= $3) AND INSTR(o.metadata, $5) > 0;
 
--- Returns the consumer and message ID of each inbox row that has the given tenant and idempotency
--- key.
---
--- Arguments: $1 tenant, $2 idempotency key.
 -- name: find_inbox_rows_by_key
 {whole} {select_deep} m.consumer, m.owner
 FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = {key $1, 0x00, $2}
 ORDER BY 1;
 
--- Finds messages with the given tenant and idempotency key that are dead or in a retry queue.
--- Returns the queue name and message ID of up to 100 of them.
---
--- Arguments:
---   $1  tenant
---   $2  idempotency key
---   $3  number of rows to examine
---   $4  suffix of retry queue names
 -- name: find_stored_rows_by_key
 SELECT o.consumer, o.message_id FROM inbox_stored AS o FORCE INDEX (inbox_stored_failed_key)
 WHERE o.idempotency_key = $2 AND o.state IN ('accepted', 'leased', 'dead') AND o.tenant_id = $1
@@ -81,7 +45,7 @@ WHERE o.idempotency_key = $2 AND o.state IN ('accepted', 'leased', 'dead') AND o
 ORDER BY o.seq LIMIT 100;
 
 -- The result columns of find_outbox_rows_by_id and find_outbox_row_by_key.
--- part: staged
+-- part: outbox_columns
 o.topic, o.message_id, o.state, o.seq, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
        o.due_at, o.finished_at, o.lease_until, {now}, o.erased_at IS NOT NULL
 
@@ -91,15 +55,8 @@ o.topic, o.message_id, o.state, o.seq, o.tenant_id, COALESCE(o.idempotency_key, 
 -- part: beginning
 SUBSTRING_INDEX({1}, 0x00, 1)
 
--- Returns every outbox row with the given message ID, across all topics.
---
--- Columns: topic, message ID, state, sequence number, tenant, idempotency key, number of
--- rejections, last error, due time, finish time, lease expiry, current time and whether the row is erased.
---
--- Arguments: $1 message ID.
---
--- The topics are read from outbox_messages_ids, whose primary key sorts by topic. That table has no
--- other index, so LIMIT 1 without ORDER BY returns the first identity of the next topic.
+-- The topics are read from outbox_messages_ids, whose primary key sorts by topic. That table has no other
+-- index, so LIMIT 1 without ORDER BY returns the first identity of the next topic.
 -- name: find_outbox_rows_by_id
 {whole} WITH RECURSIVE sending (topic) AS (
     SELECT {beginning MIN(identity)} FROM outbox_messages_ids WHERE identity >= 'i' AND identity < 'j'
@@ -108,17 +65,14 @@ SUBSTRING_INDEX({1}, 0x00, 1)
             STRAIGHT_JOIN outbox_messages_ids AS i FORCE INDEX (PRIMARY) ON i.identity >= CONCAT(k.topic, 0x01, a.nothing) LIMIT 1)
     FROM sending AS k WHERE k.topic < 'j'
 )
-{select_deep} {staged}
+{select_deep} {outbox_columns}
 FROM sending AS k
 STRAIGHT_JOIN outbox_messages_ids AS i FORCE INDEX (PRIMARY) ON i.identity = CONCAT(k.topic, 0x00, $1)
 STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq
 WHERE k.topic < 'j'
 ORDER BY 1, 4;
 
--- Returns the outbox row that has the given idempotency key, with the same columns as find_outbox_rows_by_id.
---
--- Arguments: $1 tenant, $2 idempotency key.
 -- name: find_outbox_row_by_key
-SELECT {staged}
+SELECT {outbox_columns}
 FROM outbox_messages_ids AS i STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = i.seq
 WHERE i.identity = CONCAT('k', $1, 0x00, $2);

@@ -1,5 +1,5 @@
--- Statements for the heartbeats of routers, for MySQL and MariaDB. The PostgreSQL file documents
--- their arguments and results.
+-- Statements for the heartbeats of routers, for MySQL and MariaDB.
+-- The contracts are in ../postgres/heartbeat.sql.
 
 -- name: write_heartbeat
 INSERT INTO inbox_schema_routers (id, name, host, version, consumers, purge_lag, forwards, standalone, timeouts, seen_at)

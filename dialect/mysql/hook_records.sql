@@ -1,4 +1,5 @@
--- Statements for hook records, for MySQL and MariaDB. The PostgreSQL file describes them.
+-- Statements for hook records, for MySQL and MariaDB.
+-- The contracts are in ../postgres/hook_records.sql.
 
 -- name: read_hook_records
 SELECT g.n, m.hook_skipped IS NOT TRUE, m.had_success IS TRUE FROM {hook_messages}

@@ -1,5 +1,5 @@
--- Statements for the messages that a cqrs processor has ignored, for MySQL and MariaDB. The
--- PostgreSQL file documents their arguments and results.
+-- Statements for the messages that a cqrs processor has ignored, for MySQL and MariaDB.
+-- The contracts are in ../postgres/ignored.sql.
 
 -- name: read_history
 {history};

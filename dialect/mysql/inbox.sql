@@ -1,33 +1,22 @@
--- Inbox statements for MySQL and MariaDB: deduplication, retention and startup checks. Shared parts
--- are in parts.sql. The library replaces the default table names with the configured ones.
+-- Inbox statements for MySQL and MariaDB: deduplication, retention and startup checks.
+-- The contracts are in ../postgres/inbox.sql.
 --
--- An inbox row is the deduplication record of a message in inbox_messages. Its state is 'p'
--- (processed), 'a' (accepted and not yet processed) or 'l' (being handled under a lease). A message
--- with an idempotency key also has a key row, in state 'k', whose owner column holds the message
--- ID. Other files also write this table; ../tables.go lists all statements that use it.
+-- A message with an idempotency key also has a key row, in state 'k', whose owner column holds the message
+-- ID.
 
 -- The table that this file's statements work on. Shared SQL fragments in parts.sql refer to it as
 -- {table}.
 -- part: table
 inbox_stored
 
--- Inserts the inbox row of a message, unless the consumer already has a row with the same message
--- ID or idempotency key. For a message with an idempotency key, it also inserts a second row that
--- reserves that key. Returns ('fresh', '') if the row was inserted, and no row otherwise.
---
--- Arguments:
---   $1  lock wait timeout (ignored)
---   $2  consumer
---   $3  message ID
---   $4  tenant
---   $5  idempotency key or NULL
---   $6  digest or NULL
+-- For a message with an idempotency key, it also inserts a second row that reserves that key. It returns
+-- ('fresh', '') if the row was inserted, and no row otherwise.
 --
 -- A concurrent delivery of the same message waits on the primary key until the first delivery's
 -- transaction ends. innodb_lock_wait_timeout limits the wait.
 --
--- The statement is a plain INSERT. INSERT IGNORE would truncate long IDs and could mistake two
--- messages for one. An INSERT that first checks for the row fails on MariaDB 11 if it has to wait.
+-- The statement is a plain INSERT. INSERT IGNORE would truncate long IDs and could mistake two messages
+-- for one. An INSERT that first checks for the row fails on MariaDB 11 if it has to wait.
 -- name: insert_inbox_row
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, state, owner, digest)
 SELECT CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), CAST($5 AS BINARY), 'p', NULL, CAST($6 AS SIGNED)
@@ -35,17 +24,13 @@ UNION ALL
 SELECT CAST($2 AS BINARY), {key CAST($4 AS BINARY), 0x00, CAST($5 AS BINARY)}, '', NULL, 'k', CAST($3 AS BINARY), NULL FROM DUAL WHERE $5 IS NOT NULL
 RETURNING 'fresh', '';
 
--- Runs instead of begin for a message without an idempotency key. It avoids the cost of the UNION.
+-- Runs instead of insert_inbox_row for a message without an idempotency key. It avoids the cost of the
+-- UNION.
 -- name: insert_inbox_row_keyless
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, state, digest)
 VALUES (CAST($2 AS BINARY), CAST($3 AS BINARY), CAST($4 AS BINARY), 'p', $6)
 RETURNING 'fresh', '';
 
--- Returns the state, message ID, tenant, idempotency key and digest of the inbox row that has the given
--- message ID or idempotency key. If two rows match, a row that is not leased is preferred, because the
--- handler of a leased row may still fail. After that, the row with the idempotency key is preferred.
---
--- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
 -- name: find_inbox_row
 SELECT state, message_id, tenant_id, idempotency_key, digest FROM (
     SELECT state, message_id, tenant_id, idempotency_key, digest, 0 AS by_key FROM inbox_messages WHERE consumer = $1 AND message_id = $2
@@ -61,25 +46,15 @@ LIMIT 1;
 -- name: find_inbox_row_keyless
 SELECT state, message_id, tenant_id, idempotency_key, digest FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
--- Returns the state of a message's inbox row, or no row if there is none.
---
--- Arguments: $1 consumer, $2 message ID.
 -- name: read_inbox_state
 SELECT state FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 
--- Returns the sequence number, payload, metadata, tenant, idempotency key and digest of a dead message.
---
--- Arguments: $1 consumer, $2 message ID of the row.
 -- name: find_dead_letter
 SELECT seq, payload, metadata, tenant_id, idempotency_key, digest FROM inbox_stored FORCE INDEX (inbox_stored_id)
 WHERE consumer = $1 AND message_id = $2 AND state = 'dead';
 
--- Returns a row if the consumer has an inbox row with both a tenant and an idempotency key.
---
 -- The message_id of a key row is 0x00, the tenant, 0x00 and the key. No tenant or message ID contains
 -- 0x00, so the range holds exactly the key rows that have a tenant.
---
--- Arguments: $1 consumer.
 -- name: has_tenant_keys
 SELECT 1 FROM inbox_messages FORCE INDEX (PRIMARY)
 WHERE consumer = $1 AND message_id >= 0x0001 AND message_id < 0x01
@@ -92,14 +67,13 @@ ORDER BY message_id LIMIT 1;
 -- name: purge_numbers
 {purge_numbers};
 
--- Returns the isolation level of the current connection.
+-- It returns the level of the connection.
 -- name: read_isolation_level
 SELECT LOWER(REPLACE(/*!80000 @@transaction_isolation *//*M! @@tx_isolation */, '-', ' '));
 
--- Returns a description and a remedy if inbox_messages has no unique index on the message ID.
--- Partitioning by time causes this, because every unique index must include the partitioning columns.
--- Idempotency keys are rows of the same index, so they need no check. MariaDB adds row_end to the
--- primary key of a system-versioned table.
+-- It checks only the unique index on the message ID. Partitioning by time removes that, because every
+-- unique index must include the partitioning columns. Idempotency keys are rows of the same index, so they
+-- need no check. MariaDB adds row_end to the primary key of a system-versioned table.
 -- name: list_index_problems
 SELECT CONCAT({name_of inbox_messages}, ' has no unique index on (consumer, message_id), so redelivered messages would be handled again; ',
               'restore the primary key, and do not partition the table by time')

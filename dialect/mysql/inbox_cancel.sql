@@ -1,33 +1,17 @@
 -- Statements that cancel and reschedule stored inbox messages, for MySQL and MariaDB.
---
--- Times are microseconds since the Unix epoch.
+-- The contracts are in ../postgres/inbox_cancel.sql.
 
--- Locks a row and returns its metadata. It returns no row if the state has changed.
---
--- Arguments: $1 sequence number, $2 expected state.
 -- name: lock_row_in_state
 SELECT metadata FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND state = $2 FOR UPDATE;
 
--- Ends the lease of a message that is claimed but has not started, and takes back the claim's count.
--- It affects no row if the lease owner lacks the suffix (see start in fence.sql), or if the row is
--- locked, as it is by the transaction of its handler.
---
--- Arguments: $1 sequence number, $2 suffix.
 -- name: release_unstarted_claim
 SELECT JSON_ARRAYAGG(seq) INTO @inbox_held
 FROM (SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND INSTR(lease_owner, $2) > 0 FOR UPDATE SKIP LOCKED) AS held;
 UPDATE {seqs @inbox_held} {row inbox_stored} SET o.state = 'accepted', o.attempt = o.attempt - 1, {unleased};
 
--- Sets the due time of a locked row.
---
--- Arguments: $1 sequence number, $2 due time.
 -- name: reschedule_stored_row
 UPDATE inbox_stored SET due_at = $2 WHERE seq = $1;
 
--- Cancels a locked row, ends its lease and moves it to its consumer's main queue.
---
--- Arguments: $1 sequence number, $2 consumer, $3 time of the cancellation.
---
 -- The first two steps delete the failure count if the message first failed after the transaction's
 -- snapshot. The caller deletes only a count that it can see.
 -- name: cancel_stored_row
@@ -41,11 +25,6 @@ SET consumer = $2, state = 'canceled', finished_at = $3, rejections = 0, lane = 
     expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = $1;
 
--- Marks a message's inbox row as processed and ends its lease. It affects no row if the state has
--- changed.
---
--- Arguments: $1 consumer, $2 message ID, $3 expected state, $4 record time, $5 digest for a row
--- that has none, or NULL.
 -- name: set_inbox_row_processed
 UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = $4,
     digest = COALESCE(digest, $5)

@@ -1,16 +1,6 @@
--- Statements that erase the data of inbox messages, for MySQL and MariaDB. Erasing also uses the
--- statements of inbox_cancel.sql and find.sql.
---
--- No index starts with the tenant, so the scan statements read a table in pages. The first three return
--- every row of a page with these columns: sequence number or 0, consumer or queue name, message ID,
--- and 1 if the row belongs to the tenant $1. A row without a tenant has the tenant of its inbox row.
+-- Statements that erase the data of inbox messages, for MySQL and MariaDB.
+-- The contracts are in ../postgres/inbox_erase.sql.
 
--- Further arguments: $2 sequence number after which the page starts, $3 page size.
---
--- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
--- inbox row, and is otherwise NULL. A sixth says whether the row has an idempotency key.
--- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
--- Another tenant's dead row is selected if the inbox row is the tenant's. It must make room for a stripped row.
 -- name: scan_messages
 SELECT o.seq, o.consumer, o.message_id,
        CASE WHEN o.stripped AND o.erased_at IS NOT NULL AND o.digest IS NULL THEN 0
@@ -22,14 +12,12 @@ SELECT o.seq, o.consumer, o.message_id,
        o.idempotency_key IS NOT NULL
 FROM inbox_stored AS o FORCE INDEX (PRIMARY) WHERE o.seq > $2 ORDER BY o.seq LIMIT $3;
 
--- Further arguments: $2 consumer and $3 message ID after which the page starts, $4 page size.
 -- name: scan_failures
 SELECT 0, f.consumer, f.message_id,
        (SELECT COUNT(*) FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.tenant_id = $1)
 FROM inbox_failures AS f FORCE INDEX (PRIMARY) WHERE (f.consumer > $2 OR f.consumer = $2 AND f.message_id > $3)
 ORDER BY f.consumer, f.message_id LIMIT $4;
 
--- Returns one row per message. The arguments are those of scan_failures.
 -- name: scan_attempts
 SELECT 0, a.name, a.message_id,
        MAX(CASE WHEN COALESCE(NULLIF(a.tenant_id, ''), (
@@ -37,23 +25,14 @@ SELECT 0, a.name, a.message_id,
 FROM inbox_schema_attempts AS a FORCE INDEX (PRIMARY) WHERE a.box = 'inbox' AND (a.name > $2 OR a.name = $2 AND a.message_id > $3)
 GROUP BY a.box, a.name, a.message_id ORDER BY a.box, a.name, a.message_id LIMIT $4;
 
--- Returns a page of inbox rows. Columns: consumer, message ID, the tenant if the message is
--- processed or else NULL, and whether the row has a digest.
---
--- Arguments: $1 consumer and $2 message ID after which the page starts, $3 page size.
 -- name: scan_processed
 SELECT m.consumer, m.message_id, CASE WHEN m.state = 'p' THEN m.tenant_id END, m.digest IS NOT NULL
 FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE (m.consumer > $1 OR m.consumer = $1 AND m.message_id > $2)
 ORDER BY m.consumer, m.message_id LIMIT $3;
 
--- Returns the distinct consumers of inbox_messages.
 -- name: list_inbox_consumers
 {whole} {select_deep} k.consumer FROM {consumers_in inbox_messages FORCE INDEX (PRIMARY)};
 
--- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
--- statements in find.sql, it skips from one consumer to the next in the index.
---
--- Arguments: $1 message ID.
 -- name: count_attempts
 {whole} WITH RECURSIVE walk (previous, name) AS (
     SELECT MIN(name), MIN(name) FROM inbox_schema_attempts FORCE INDEX (PRIMARY) WHERE box = 'inbox'
@@ -71,20 +50,13 @@ GROUP BY a.name, a.tenant_id;
 {anew 'inbox' AS box}
      STRAIGHT_JOIN inbox_schema_attempts AS x FORCE INDEX (PRIMARY) ON x.box >= a.box AND x.box <= a.box AND x.name > {1}
 
--- Deletes the recorded attempts of a message, except those of other tenants.
---
--- Arguments: $1 consumer, $2 message ID, $3 tenant, or '' for any.
 -- name: delete_attempts
 DELETE FROM inbox_schema_attempts
 WHERE box = 'inbox' AND name = $1 AND message_id = $2 AND (LENGTH($3) = 0 OR tenant_id IN ('', $3));
 
--- Like delete_attempts, but deletes only the attempts whose tenant is exactly $3.
 -- name: delete_tenant_attempts
 DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = $1 AND message_id = $2 AND tenant_id = $3;
 
--- Removes the data of a locked row that is processed or canceled.
---
--- Arguments: $1 sequence number, $2 the editor's line for the original of an edited message, or NULL.
 -- name: erase_stored_row
 UPDATE inbox_stored SET {erased}, last_error = $2 WHERE seq = $1;
 
@@ -92,13 +64,8 @@ UPDATE inbox_stored SET {erased}, last_error = $2 WHERE seq = $1;
 payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, erased_at = {now},
     digest = NULL, expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 
--- Inserts a stripped, erased row for each listed message that is processed and has no row in its
--- consumer's main queue.
---
--- Arguments: $1 JSON array of {consumer, id}.
---
--- inbox_stored has no unique index on the ID, so the first step locks the inbox rows against a
--- concurrent erasure. The second step reads inbox_stored without locking its gaps.
+-- inbox_stored has no unique index on the ID, so the first step locks the inbox rows against a concurrent
+-- erasure. The second step reads inbox_stored without locking its gaps.
 -- name: insert_stripped
 SELECT COUNT(*) INTO @inbox_count FROM (SELECT m.state FROM {messages $1} {inbox_row} {lock m}) AS held;
 {whole} SELECT {as_messages} INTO @inbox_rows FROM (
@@ -113,20 +80,11 @@ FROM {found @inbox_rows} STRAIGHT_JOIN inbox_messages AS m {of_found m};
 -- part: inbox_row
 STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = g.consumer AND m.message_id = g.id
 
--- Removes the digests from the inbox rows of the listed messages.
---
--- Arguments: $1 JSON array of {consumer, id}.
 -- name: erase_digests
 UPDATE {messages $1} {inbox_row} SET m.digest = NULL WHERE m.digest IS NOT NULL;
 
--- Returns a row's payload, which identifies the copy of an outbox message.
---
--- Arguments: $1 sequence number.
 -- name: read_payload
 SELECT payload FROM inbox_stored WHERE seq = $1;
-
--- The remaining statements erase a page of messages; see inboxstore/operator_erase_page.go.
--- postgres/inbox_erase.sql documents their arguments and results.
 
 -- name: find_messages
 {whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now, FALSE, FALSE, COALESCE(m.digest, 0),

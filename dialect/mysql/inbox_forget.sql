@@ -1,5 +1,7 @@
--- Statements that delete one consumer's inbox rows, for MySQL and MariaDB. The PostgreSQL file
--- documents their arguments and results. They run at Read Committed.
+-- Statements that delete one consumer's inbox rows, for MySQL and MariaDB.
+-- The contracts are in ../postgres/inbox_forget.sql.
+--
+-- They run at Read Committed.
 
 -- The next inbox rows of the consumer. The rows that reserve idempotency keys start with 0x00.
 -- part: next_rows

@@ -1,4 +1,5 @@
 -- Statements with which package migrate builds and drops indexes, for MySQL and MariaDB.
+-- The contracts are in ../postgres/indexes.sql.
 
 -- The name of a table, without quotes or a database.
 -- part: unquoted
@@ -15,10 +16,8 @@ WHERE s.table_schema = IF('inbox_stored' LIKE '%.%', REPLACE(SUBSTRING_INDEX('in
   AND s.table_name IN ({unquoted 'inbox_messages'}, {unquoted 'inbox_stored'}, {unquoted 'inbox_failures'}, {unquoted 'outbox_messages'})
 GROUP BY w.tab, w.name, w.definition
 
--- Returns the statements that build the missing indexes. The columns are the same as on PostgreSQL.
 -- name: list_missing_indexes
 SELECT FALSE, FALSE, tab, CONCAT('CREATE INDEX `', name, '` ON ', tab, ' ', definition) FROM ({indexes}) AS i WHERE NOT built ORDER BY tab, name;
 
--- Returns the statements that drop the indexes, each with the number of its migration.
 -- name: list_index_drops
 SELECT CONCAT('DROP INDEX `', name, '` ON ', tab), 5 FROM ({indexes}) AS i WHERE built;

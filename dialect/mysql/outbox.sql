@@ -1,17 +1,12 @@
--- Outbox statements for MySQL and MariaDB. Shared parts are in parts.sql. The library replaces the
--- default table names with the configured ones.
+-- Outbox statements for MySQL and MariaDB.
+-- The contracts are in ../postgres/outbox.sql.
 --
--- The stored states are 'pending' (unclaimed: pending, scheduled or retrying), 'leased' (running),
--- 'forwarded' (published), 'canceled' and 'dead'. The seq column is the sequence number, and the lease_token column
--- is the lease token. Times are passed as microseconds since the Unix epoch. A list is passed as
--- one JSON argument, so the statement text never changes and the driver needs no array support.
+-- The table outbox_messages_ids enforces uniqueness. It has one identity row for each message's topic and
+-- ID, and another for its tenant and idempotency key, if it has a key.
 --
--- The table outbox_messages_ids enforces uniqueness. It has one identity row for each message's
--- topic and ID, and another for its tenant and idempotency key, if it has a key.
-
--- The SQL fragments below fill in the placeholders of the claim and stats statements in
--- parts.sql, which the outbox shares with the inbox. Most are empty, because the outbox is a single
--- queue and has no consumers.
+-- The SQL fragments below fill in the placeholders of the claims and of count_backlog in parts.sql, which
+-- the outbox shares with the inbox. Most are empty, because the outbox is a single queue and has no
+-- consumers.
 
 -- part: table
 outbox_messages
@@ -52,20 +47,11 @@ LEFT JOIN outbox_messages_ids AS b FORCE INDEX (PRIMARY) ON b.identity = CONCAT(
 -- part: given_number
 COALESCE(g.seq, {first} + g.n)
 
--- Reserves and returns sequence numbers. This keeps the numbers in the caller's order when the
--- library splits a large list of messages across several INSERT statements.
---
--- Arguments: $1 how many numbers to reserve.
 -- name: reserve_numbers
 {reserve};
 
--- Inserts messages into the outbox, skipping each message whose topic and ID, or whose tenant and
--- idempotency key, already exist. Returns one row per inserted message: the JSON array
--- [[seq, topic, id, due]], and an empty string.
---
--- Arguments:
---   $1  lock wait timeout (ignored)
---   $2  JSON array of messages (see wireRow in package outboxstore)
+-- Like append_binary, without $3. Each message has the field payload, in hexadecimal. It returns one row
+-- per inserted message: the JSON array [[seq, topic, id, due]], and an empty string.
 --
 -- The rows of outbox_messages_ids, which enforces uniqueness, are inserted first and in sorted
 -- order, so that two transactions with the same messages cannot deadlock. That insert waits for any
@@ -96,22 +82,8 @@ WHERE {is_new};
 SELECT JSON_ARRAY(JSON_ARRAY(o.seq, CONVERT(o.topic USING utf8mb4), CONVERT(o.message_id USING utf8mb4), o.due_at)), ''
 FROM {ids @inbox_rows} STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = {given_number};
 
--- Inserts a single message, with the same behavior and result as append. Most handlers send only
--- one message, and this form saves one round trip.
---
--- Arguments:
---   $1   lock wait timeout (ignored)
---   $2   topic
---   $3   message ID
---   $4   tenant
---   $5   idempotency key or NULL
---   $6   ordering key or NULL
---   $7   payload in hexadecimal
---   $8   metadata
---   $9   content type or NULL
---   $10  source or NULL
---   $11  occurrence time or NULL
---   $12  due time or NULL
+-- Inserts a single message, with the same behavior and result as append_hex, and saves one round trip.
+-- append_one_binary describes its arguments.
 --
 -- If the topic and ID or the idempotency key already exist, the insert into outbox_messages_ids
 -- fails as a whole and the remaining steps are skipped.
@@ -128,14 +100,6 @@ SELECT {first}, $2, $3, $4, $5, $6, $6, UNHEX($7), $8, $9, $10, $11, COALESCE($1
 SELECT JSON_ARRAY(JSON_ARRAY(seq, CONVERT(topic USING utf8mb4), CONVERT(message_id USING utf8mb4), due_at)), ''
 FROM outbox_messages WHERE seq = {first};
 
--- For each message that the append statement skipped as a duplicate, returns the existing outbox
--- row. A match by tenant and idempotency key takes precedence over a match by topic and message ID.
---
--- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled and
--- erased.
---
--- Arguments: $1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
 -- name: find_duplicates
 SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.state = 'canceled', o.erased_at IS NOT NULL
@@ -144,36 +108,13 @@ STRAIGHT_JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = COALESCE(
     (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('k', g.tenant, 0x00, g.k)),
     (SELECT i.seq FROM outbox_messages_ids AS i WHERE i.identity = CONCAT('i', g.topic, 0x00, g.id)));
 
--- Leases due rows, preferring the oldest, and returns them in no particular order. Rows are added
--- until their payloads and metadata reach the byte limit, so the last row may exceed that limit.
---
--- The first column is the ordering key at which the key scan stopped early, or NULL if the scan
--- reached the last key. If nothing was leased, the result is one row in which all other columns are
--- NULL. The other columns are sequence number, topic, message ID, tenant, idempotency key, ordering
--- key, payload, metadata, content type, source, occurrence time, due time, number of claims, number
--- of rejections, lease expiry and number of unclassified rejections.
---
--- Arguments:
---   $1   lease owner
---   $2   lease token
---   $3   lease duration in microseconds
---   $4   maximum number of rows
---   $5   maximum number of rows per ordering key
---   $6   ordering key after which the key scan starts, or '' to start at the first key
---   $7   maximum number of ordering keys to scan
---   $8   earliest due time of rows without an ordering key, or -2^56 for no limit
---   $9   whether to reclaim expired leases on rows without an ordering key
---   $10  byte limit
---
--- Rows with the same ordering key are leased in sequence order, starting at the key's oldest
--- unfinished row (its head). The claim stops at the first row of the key that it cannot lease. The
--- scan skips from key to key in the index, so its cost does not depend on how many rows are queued
--- behind a head. See the claim part in parts.sql for the steps.
+-- Like claim_marked, without the mark and the column of the lowest sequence number. See the claim part in
+-- parts.sql for the steps.
 -- name: claim_bounded
 {claim};
 
--- Like claim_bounded, but ignores $6 and takes the ordering keys from the due rows and the expired
--- leases. The first column is '+' if it reached the limit $7, and NULL otherwise.
+-- It has the arguments and columns of claim_bounded, and takes the ordering keys from the due rows and the
+-- expired leases. The first column is '+' if it reached the limit $7, and NULL otherwise.
 -- name: claim_due_keys
 {claim_due_keys};
 
@@ -217,13 +158,7 @@ CONCAT($2, IF(LENGTH($2) = 0, '', 0x00))
 -- part: claimable
 o.lane >= {first_key} AND {selected $1} AND {free o} AND o.seq = {key_head o.lane}
 
--- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
--- leased, in sorted order. It may read every unfinished row that has an ordering key.
---
--- Arguments:
---   $1  topic filter as JSON (see encodeFilter in package outboxstore)
---   $2  ordering key after which the search starts, or '' to start at the first key
---   $3  maximum number of keys to return
+-- Like list_claimable_keys_marked, without the mark and the second column.
 --
 -- It uses the first of three searches that does not reach the limit $3, or else the last:
 --   1. The due rows of all topics. This search skips scheduled rows.
@@ -251,18 +186,9 @@ ORDER BY lane LIMIT $3;
     SELECT {key_head UNHEX(g.k)} AS seq FROM JSON_TABLE($6, '$[*]' COLUMNS (k VARCHAR(510) CHARACTER SET ascii PATH '$')) AS g LIMIT $7) AS scan
 WHERE scan.seq IS NOT NULL
 
--- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
--- the later rows of its ordering key. The statement examines the given ordering keys instead of
--- scanning for keys. The library ignores the first column of the result.
---
--- The arguments are those of claim_bounded, except for these:
---   $6   JSON array of distinct ordering keys, each in hexadecimal
---   $7   a number greater than the length of that array
---   $11  topic filter as JSON (see encodeFilter in package outboxstore)
---
--- Step 3 reads as many rows as it does without a filter. If it reaches that limit and the selected
--- rows among them cannot fill two claims, the next step replaces them with the oldest rows of each
--- selected topic. It reads the additional rows for concurrent claims from only one topic.
+-- Step 3 reads as many rows as it does without a filter. If it reaches that limit and the selected rows
+-- among them cannot fill two claims, the next step replaces them with the oldest rows of each selected
+-- topic. It reads the additional rows for concurrent claims from only one topic.
 -- name: claim_topics
 {given_heads};
 {claim_lanes AND {selected $11}};
@@ -284,17 +210,9 @@ INTO @inbox_due, @inbox_more FROM (
     ORDER BY due_at, seq LIMIT 100000000) AS due;
 {claim_lease};
 
--- Returns the current time.
 -- name: read_clock
 SELECT {now};
 
--- Marks leased rows as published. Only rows whose lease token is still current are affected, and
--- their sequence numbers are returned.
---
--- Arguments:
---   $1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
---
--- Grouping the rows by lease token makes the argument faster to parse.
 -- name: complete_claims
 SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o};
 UPDATE {claims} {row outbox_messages}
@@ -302,18 +220,12 @@ SET o.state = 'forwarded', o.finished_at = {now}, o.lane = NULL, {unleased},
     o.outage_error = NULL, o.outage_since = NULL, o.outage_seen_at = NULL
 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
--- Deletes leased rows whose messages have been published. The library runs it instead of
--- complete_claims if it is configured not to keep published rows. Only rows whose lease token is
--- still current are affected, and their sequence numbers are returned.
---
--- Arguments:
---   $1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
 -- name: remove_claims
 SELECT o.seq FROM {claims} {row outbox_messages} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o};
 DELETE o, a, b FROM {claims} {row outbox_messages} {with_ids}
 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
--- See claimable in postgres/outbox.sql. It ignores $2.
+-- It ignores $2.
 -- name: has_claimable_rows
 SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
     (SELECT 1 AS free FROM outbox_messages AS o FORCE INDEX (outbox_messages_due)
@@ -322,14 +234,6 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
     UNION ALL
     (SELECT {free o} FROM outbox_messages AS o FORCE INDEX (outbox_messages_order) WHERE o.lane >= '' LIMIT 32)) AS unfinished;
 
--- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
--- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
--- lease token is still current are affected, and their sequence numbers are returned.
---
--- Arguments: $1 JSON array of {seq, lease_token, delay, unused, error}.
--- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
--- publisher and its claim must not count, and absent otherwise. "error" is present if the publish has
--- failed without a rejection. It becomes the outage error of a row that has no rejections.
 -- name: release_claims
 {held};
 UPDATE {leases} {row outbox_messages}
@@ -342,30 +246,13 @@ WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 -- part: in_outage
 g.error IS NOT NULL AND o.rejections = 0
 
--- Sets leases to expire the given duration from now. Only rows whose lease token is still current
--- are affected, and their sequence numbers are returned.
---
--- Arguments:
---   $1  JSON array of {seq, lease_token}
---   $2  lease duration in microseconds
 -- name: renew_claims
 {held};
 UPDATE {leases} {row outbox_messages} SET o.lease_until = {now} + $2 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
--- Records a failed publish of each given row and increments its rejection count. Only rows whose
--- lease token is still current are affected, and their sequence numbers are returned. The first
--- case that matches applies:
---   - If the count reaches "allowed", the row becomes dead.
---   - If "held" is true, the row stays leased and is retried when the lease expires. The forwarder
---     sets "held" after a publisher panic.
---   - Otherwise the lease ends, and the row is retried after "delay" microseconds.
---
--- Arguments: $1 JSON array of {seq, lease_token, delay, error, held, allowed, unclassified}.
--- "unclassified" is 1 if the publisher did not say that the message was at fault, and absent otherwise.
---
--- The new count is computed in a derived table, because an assignment in a multi-table UPDATE may
--- read a column that the same statement has already changed. The LIMIT stops the optimizer from
--- merging the derived table into the UPDATE.
+-- The new count is computed in a derived table, because an assignment in a multi-table UPDATE may read a
+-- column that the same statement has already changed. The LIMIT stops the optimizer from merging the
+-- derived table into the UPDATE.
 -- name: reject_claims
 {held};
 UPDATE (SELECT o.seq, g.delay, g.error, g.held, o.rejections + 1 AS rejections, o.rejections + 1 >= g.allowed AS dies,
@@ -382,7 +269,7 @@ SET o.rejections = g.rejections, o.unclassified = g.unclassified, o.last_error =
     o.lease_until = IF(g.held AND NOT g.dies, o.lease_until, NULL),
     o.due_at = IF(g.dies OR g.held, o.due_at, {delayed});
 
--- Expands the argument of reject into the table g.
+-- Expands the argument of reject_claims into the table g.
 -- part: rejections
 JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', lease_token VARBINARY(64) PATH '$.lease_token', delay BIGINT PATH '$.delay',
     error TEXT CHARACTER SET utf8mb4 PATH '$.error', held TINYINT PATH '$.held', allowed BIGINT PATH '$.allowed',
@@ -395,44 +282,19 @@ JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', lease_token VARBINARY(64
 -- name: purge_numbers
 {purge_numbers};
 
--- Returns up to $1 rows that have an outage error, newest first. MySQL has no partial indexes, so
--- outbox_messages_outage is sorted by the time of the first error.
---
--- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
--- time.
+-- MySQL has no partial indexes, so outbox_messages_outage is sorted by the time of the first error.
 -- name: list_outage_errors
 SELECT seq, topic, message_id, outage_error, outage_since, outage_seen_at, {now}
 FROM outbox_messages FORCE INDEX (outbox_messages_outage) WHERE outage_since IS NOT NULL ORDER BY outage_since DESC, seq DESC LIMIT $1;
 
--- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
--- has been due, in microseconds. The last value is 0 or NULL if no row is due.
---
--- Arguments: $1 row limit of each subquery, so large counts are lower bounds.
 -- name: count_backlog
 {stats {earliest}};
 
--- Whether the row o matches the filters $2 to $7 of the list statement.
+-- Whether the row o matches the filters $2 to $7 of list_messages.
 -- part: fits
 o.seq > $2 AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR o.tenant_id = $4) AND (LENGTH($5) = 0 OR o.ordering_key = $5)
          AND (LENGTH($6) = 0 OR LOCATE($6, o.last_error) > 0) AND ($7 = 0 OR COALESCE(o.finished_at, o.due_at) <= {now} - $7)
 
--- Returns one page of outbox rows in sequence order.
---
--- Columns: sequence number, topic, message ID, tenant, idempotency key, ordering key, payload,
--- metadata, content type, source, occurrence time, due time, state, number of claims, number of
--- rejections, lease owner, lease expiry, last error, finish time and erased.
---
--- Arguments:
---   $1  stored state, or '' for any; 'forwarded' includes the canceled rows
---   $2  sequence number after which the page starts
---   $3  topic, or '' for any
---   $4  tenant, or '' for any
---   $5  ordering key, or '' for any
---   $6  substring of the last error, or '' for any
---   $7  minimum time since the row finished or became due, in microseconds, or 0 for any
---   $8  maximum number of rows to return
---   $9  whether to return payloads
---
 -- The unfinished rows of one ordering key have their own index.
 -- name: list_messages
 {page (SELECT o.seq FROM outbox_messages AS o FORCE INDEX (outbox_messages_listed)
@@ -449,7 +311,7 @@ o.seq > $2 AND (LENGTH($3) = 0 OR o.topic = $3) AND (LENGTH($4) = 0 OR o.tenant_
 -- part: of_key
 ($1 IN ('pending', 'leased') AND LENGTH($5) > 0)
 
--- The result of the list statement for the sequence numbers that the query {1} returns.
+-- The result of list_messages for the sequence numbers that the query {1} returns.
 -- part: page
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        CASE WHEN $9 THEN o.payload END, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at,
@@ -458,11 +320,6 @@ FROM (SELECT seq FROM ({1}) AS found ORDER BY seq LIMIT $8) AS g
 {row outbox_messages}
 ORDER BY o.seq
 
--- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
--- new sequence numbers. The rows keep their relative order, and each is published after the
--- messages that are already queued with its ordering key.
---
--- Arguments: $1 JSON array of sequence numbers.
 -- name: requeue_dead_rows
 {number};
 UPDATE (SELECT o.seq, ROW_NUMBER() OVER (ORDER BY o.seq) - 1 AS place FROM {seqs $1} {row outbox_messages} WHERE o.state = 'dead') AS g
@@ -476,9 +333,6 @@ STRAIGHT_JOIN outbox_messages_ids AS a FORCE INDEX (PRIMARY) ON a.identity = CON
 SET a.seq = o.seq WHERE {numbered o.};
 SELECT seq FROM outbox_messages WHERE {numbered};
 
--- Deletes dead rows and returns their sequence numbers.
---
--- Arguments: $1 JSON array of sequence numbers.
 -- name: discard_dead_rows
 SELECT o.seq FROM {seqs $1} {row outbox_messages} WHERE o.state = 'dead' {lock o};
 DELETE o, a, b FROM {seqs $1} {row outbox_messages} {with_ids} WHERE o.state = 'dead';

@@ -1,5 +1,5 @@
 -- Statements for the deliveries that are still running after HandleTimeout, for MySQL and MariaDB.
--- The PostgreSQL file documents their arguments and results.
+-- The contracts are in ../postgres/overruns.sql.
 
 -- name: write_overrun
 INSERT INTO inbox_stored_overruns (id, consumer, seq, started_at, seen_at) VALUES ($1, $2, $3, {now} - $4, {now})

@@ -21,6 +21,9 @@
 --
 -- Only MySQL executes /*! … */, and only MariaDB executes /*M! … */. The SQL must not contain a
 -- question mark, because each numbered argument is replaced with that placeholder.
+--
+-- The statements ignore their lock wait timeout, because innodb_lock_wait_timeout limits the wait. Where a
+-- contract returns the restored lock_timeout or the schemas in search_path, they return an empty string.
 
 -- The current time in microseconds since the Unix epoch.
 -- part: now
@@ -196,15 +199,14 @@ IF(g.delay > 0, GREATEST(o.due_at, {now} + g.delay), o.due_at)
 --   - {keys_after KEY}: a FROM clause for the queue's unfinished rows y with an ordering key after KEY.
 --   - {dead}: an extra condition for counting dead rows.
 
--- The body of the reserve statement. Reserves and returns $1 sequence numbers. It generates them by
+-- The body of reserve_numbers. Reserves and returns $1 sequence numbers. It generates them by
 -- cross-joining two series of 1,000 numbers, because MySQL limits a recursion to 1,000 iterations.
 -- part: reserve
 {number};
 WITH RECURSIVE n (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM n WHERE i < 999), m (i) AS (SELECT 0 UNION ALL SELECT i + 1 FROM m WHERE i < 999)
 SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i < $1 LIMIT $1;
 
--- The body of the claim_bounded statement, which leases the oldest due rows. outbox.sql and
--- stored.sql document its arguments and result. It has six steps:
+-- The body of the claim_bounded statement, which leases the oldest due rows. It has six steps:
 --   1. Find the first unfinished row of each ordering key. The first $7 index entries are read in
 --      order, which is fastest if keys have few rows. A recursion then skips from key to key, like
 --      that of consumers_in.
@@ -249,17 +251,17 @@ SELECT {first} + m.i * 1000 + n.i FROM m STRAIGHT_JOIN n WHERE m.i * 1000 + n.i 
 -- part: held
 SELECT o.seq FROM {leases} {row {table}} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o};
 
--- The body of the release statement, which ends the leases in $1 so that the rows can be claimed
--- again. A row keeps its due time unless its entry in $1 has a delay that ends later.
+-- The body of release_claims, which ends the leases in $1 so that the rows can be claimed again. A row
+-- keeps its due time unless its entry in $1 has a delay that ends later.
 -- part: release
 {held};
 UPDATE {leases} {row {table}}
 SET o.state = '{waiting}', {unleased}, o.due_at = {delayed}, o.attempt = o.attempt - COALESCE(g.unused, 0)
 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
--- The body of the stats statement. Returns the numbers of unclaimed, running and dead rows, and how
--- long the oldest unclaimed row has been due. $1 limits the rows that each subquery counts. {1} is
--- the earliest due time.
+-- The body of count_backlog. Returns the numbers of unclaimed, running and dead rows, and how long the
+-- oldest unclaimed row has been due. $1 limits the rows that each subquery counts. {1} is the earliest due
+-- time.
 -- part: stats
 SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key IS NULL LIMIT $1) AS a)
          + (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WHERE {of_queue 2} state = '{waiting}' AND ordering_key >= '' LIMIT $1) AS b),
@@ -268,63 +270,42 @@ SELECT (SELECT COUNT(*) FROM (SELECT 1 FROM {table} FORCE INDEX ({table}_due) WH
        (SELECT COUNT(*) FROM (SELECT 1 FROM {table} AS o FORCE INDEX ({table}_due) WHERE {of_queue 2} o.state = 'dead' {dead} LIMIT $1) AS e),
        GREATEST(0, {now} - GREATEST({1}, 0));
 
--- The name of the retry queue of the consumer {1}.
 -- part: retry_queue
 CONCAT({1}, ' (waits for its next try)')
 
--- Whether {1} is the name of a retry queue.
 -- part: is_retry_queue
 RIGHT(CAST({1} AS BINARY), 25) = ' (waits for its next try)'
 
--- The consumer that owns the queue {1}.
 -- part: owner
 CASE WHEN {is_retry_queue {1}} THEN LEFT({1}, CHAR_LENGTH({1}) - 25) ELSE {1} END
 
--- Maps the name {1} of a consumer's retry queue to the name of its main queue, and vice versa.
 -- part: other_queue
 CASE WHEN {is_retry_queue {1}} THEN LEFT({1}, CHAR_LENGTH({1}) - 25) ELSE {retry_queue {1}} END
 
--- Whether the row {1} of a retry queue is exempt from topic filters, so that any handler of its
--- consumer may receive it. This is true if the row has no topic, or if its metadata shows that it
--- was stored by Accept instead of delivered by a broker.
 -- part: any_topic
 ({1}.topic = '' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"accepted_":true_"%' AND NOT ({from_broker {1}}))
 
--- Whether the metadata of the row {1} marks it as a message from a broker.
 -- part: from_broker
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"broker_":true%'
 
--- Whether the metadata of the row {1} marks it as edited by an operator.
 -- part: edited
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"operator_edited_":true%'
 
--- Whether the inbox row m and the row {1} of inbox_stored, which have the same ID, are one message. It repeats the rule
--- of package knownid. A stored row without a digest still has its payload, so it matches only if m has no digest either.
 -- part: same_message
 ((m.idempotency_key = {1}.idempotency_key AND m.tenant_id = {1}.tenant_id)
  OR ((m.digest IS NULL OR m.digest = {1}.digest)
      AND (m.idempotency_key <> {1}.idempotency_key) IS NOT TRUE
      AND (m.tenant_id = '' OR {1}.tenant_id = '' OR m.tenant_id = {1}.tenant_id))) IS TRUE
 
--- The part of the consumer name {1} after its last slash. For both "handler" and "service/handler",
--- the result is "handler".
 -- part: last_segment
 SUBSTRING_INDEX({1}, '/', -1)
 
--- The part of the row {1}'s consumer name after the first slash: "service/handler" becomes
--- "handler". A name without a slash is unchanged.
 -- part: after_service
 SUBSTRING({1}.consumer, INSTR({1}.consumer, '/') + 1)
 
--- True if the queue {1} of inbox_stored has no unprocessed copy of the message h. The alias h is
--- the inbox_messages row that the purge statement is about to delete.
 -- part: not_in_queue
 (SELECT 1 FROM inbox_stored AS f FORCE INDEX (inbox_stored_id) WHERE f.consumer = {1} AND f.message_id = h.message_id AND f.state NOT IN ('processed', 'canceled')) IS NULL
 
--- A condition that the inbox row h must meet to be purged. After a consumer is renamed from
--- "handler" to "service/handler", a dead or retrying copy of a processed message may remain in
--- inbox_stored under the old name. The condition is false while such a copy exists, because without
--- h a retry or replay would handle the message a second time.
 -- part: not_stored_formerly
 (INSTR(h.consumer, '/') = 0
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}

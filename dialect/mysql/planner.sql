@@ -50,10 +50,9 @@ REPLACE(SUBSTRING_INDEX('{1}', '.', -1), '`', '')
 FROM information_schema.statistics
      WHERE table_schema = IF(LOCATE('.', '{1}') > 0, REPLACE(SUBSTRING_INDEX('{1}', '.', 1), '`', ''), DATABASE()) AND table_name = {name_of {1}}
 
--- True if the input message g is not a duplicate. The append statement first stores the duplicates'
--- positions in the input in @inbox_skipped, as text such as [[3], [17]]. Searching that text is
--- much faster than joining a second JSON_TABLE, which has no index and which the server may parse
--- again for each message.
+-- True if the input message g is not a duplicate. append_hex first stores the duplicates' positions in the
+-- input in @inbox_skipped, as text such as [[3], [17]]. Searching that text is much faster than joining a
+-- second JSON_TABLE, which has no index and which the server may parse again for each message.
 -- part: is_new
 (@inbox_skipped IS NULL OR LOCATE(CAST(CONCAT('[', g.n, ']') AS BINARY), @inbox_skipped) = 0)
 

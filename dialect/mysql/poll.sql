@@ -1,16 +1,12 @@
 -- The poll that the inbox subscribers of a process share, for MySQL and MariaDB.
+-- The contracts are in ../postgres/poll.sql.
 
 -- The rows of the queue g that are in the state {1}.
 -- part: polled_rows
 SELECT 1 FROM inbox_stored AS o FORCE INDEX (inbox_stored_due) WHERE o.consumer = g.queue AND o.state = '{1}'
 
--- Returns the positions, counted from 1, of the queues in which a claim may find rows; see
--- postgres/poll.sql.
---
--- Arguments: $1 JSON array of queue names.
---
--- A correlated subquery cannot use an index range on the due time. To bound the cost, a queue with
--- 100 rows in one state is always returned. CASE fixes the order of the checks.
+-- A correlated subquery cannot use an index range on the due time. To bound the cost, a queue with 100
+-- rows in one state is always returned. CASE fixes the order of the checks.
 -- name: list_due_queues
 SELECT g.n FROM JSON_TABLE($1, '$[*]' COLUMNS (n FOR ORDINALITY, queue VARBINARY(560) PATH '$')) AS g
 WHERE CASE

@@ -1,20 +1,19 @@
--- Statements that purge from a cursor and measure the purge's lag, for MySQL and MariaDB. The
--- PostgreSQL file documents their arguments and results.
+-- Statements that purge from a cursor and measure the purge's lag, for MySQL and MariaDB.
+-- The contracts are in ../postgres/purge.sql.
 --
--- InnoDB reads a deleted index entry until no open snapshot needs it. The step that returns the rows
--- is a locking read, because the transaction's snapshot may be older than they are.
+-- InnoDB reads a deleted index entry until no open snapshot needs it. The step that returns the rows is a
+-- locking read, because the transaction's snapshot may be older than they are.
 
 -- part: cursor
 IF({1} > 0, {1}, -9223372036854775807)
 
--- Collects a chunk of finished rows in @inbox_gone and locks it. {1} is the start of the query, up to its conditions
--- on the row o. $5 is the state.
+-- Collects a chunk of finished rows in @inbox_gone and locks it. {1} is the start of the query, up to its
+-- conditions on the row o. $5 is the state.
 -- part: lock_finished
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone FROM (
     SELECT o.seq FROM {1} o.state = $5 AND o.finished_at < $1 AND (o.finished_at > {cursor $3} OR o.finished_at = $3 AND o.seq >= $4)
     ORDER BY o.finished_at, o.seq LIMIT $2 FOR UPDATE SKIP LOCKED) AS old
 
--- The number of inbox rows of the stored row o.
 -- part: inbox_rows
 (SELECT COUNT(*) FROM inbox_messages AS m FORCE INDEX (PRIMARY) WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 
@@ -23,7 +22,6 @@ IF({1} > 0, {1}, -9223372036854775807)
 FROM inbox_messages AS h FORCE INDEX (inbox_messages_age)
     WHERE state = 'p' AND recorded_at >= {cursor $3} AND recorded_at < $1
 
--- True if no dead or retrying message needs the idempotency key of the inbox row h.
 -- part: key_unneeded
 (h.idempotency_key IS NULL OR (
     SELECT 1 FROM inbox_stored AS u FORCE INDEX (inbox_stored_failed_key)
@@ -41,7 +39,6 @@ ON a.box = $4 AND a.name = UNHEX(g.name) AND a.message_id = UNHEX(g.id) AND a.fa
 -- part: collect_attempts
 {whole} SELECT JSON_ARRAYAGG(JSON_ARRAY(HEX(a.name), HEX(a.message_id), a.failed_at)) INTO @inbox_gone
 
--- Whether the metadata of the row {1} marks its ID as generated, or names another ID.
 -- part: other_id
 ({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')
 
@@ -50,7 +47,6 @@ ON a.box = $4 AND a.name = UNHEX(g.name) AND a.message_id = UNHEX(g.id) AND a.fa
 JSON_TABLE($1, '$[*]' COLUMNS (consumer VARBINARY(255) PATH '$.consumer', id VARBINARY(255) PATH '$.id',
     tenant_id VARBINARY(255) PATH '$.tenant_id', idempotency_key VARBINARY(255) PATH '$.idempotency_key', digest BIGINT PATH '$.digest')) AS m
 
--- Whether the consumer of the stored row o is in the JSON array {1}.
 -- part: is_listed
 (SELECT COUNT(*) FROM JSON_TABLE({1}, '$[*]' COLUMNS (name VARBINARY(255) PATH '$')) AS c WHERE c.name = {owner o.consumer}) > 0
 

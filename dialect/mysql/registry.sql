@@ -1,5 +1,5 @@
--- Statements for the consumers that routers have registered, for MySQL and MariaDB. The PostgreSQL file
--- documents their arguments and results.
+-- Statements for the consumers that routers have registered, for MySQL and MariaDB.
+-- The contracts are in ../postgres/registry.sql.
 
 -- The start of every condition. Under sql_safe_updates, a write needs a condition on the primary key.
 -- part: is_registration

@@ -1,5 +1,5 @@
--- Statements that check the library's tables at startup, for MySQL and MariaDB. The PostgreSQL file
--- documents their results.
+-- Statements that check the library's tables at startup, for MySQL and MariaDB.
+-- The contracts are in ../postgres/schema.sql.
 
 -- name: read_schema_version
 SELECT max(version) FROM inbox_schema;

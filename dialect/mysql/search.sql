@@ -1,5 +1,5 @@
--- Statements for the search by payload and metadata, for MySQL and MariaDB. See postgres/search.sql
--- for their arguments and columns.
+-- Statements for the search by payload and metadata, for MySQL and MariaDB.
+-- The contracts are in ../postgres/search.sql.
 
 -- The number that starts at the byte {1} of the array $1. JSON_EXTRACT would parse the whole array
 -- for each number.
@@ -33,7 +33,6 @@ FROM g LEFT JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
 {select_deep} g.seq, '', {contents}
 FROM g LEFT JOIN outbox_messages AS o FORCE INDEX (PRIMARY) ON o.seq = g.seq;
 
--- {1} is the condition for returning a time.
 -- part: progress
 o.rejections, COALESCE(o.last_error, ''), CASE WHEN {1} THEN COALESCE(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL, o.tenant_id
 

@@ -1,12 +1,7 @@
--- Statements for the queues in inbox_stored, for MySQL and MariaDB. Each consumer has a main queue
--- for accepted messages and a retry queue for failed messages from a broker. The consumer column
--- holds the queue name. Shared parts are in parts.sql.
+-- Statements for the queues in inbox_stored, for MySQL and MariaDB.
+-- The contracts are in ../postgres/stored.sql.
 --
--- The statements mirror those in outbox.sql, which explains their design. The stored states are
--- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed',
--- 'canceled' and 'dead'.
-
--- The SQL fragments below fill in the placeholders of the claim, release and stats statements in
+-- The SQL fragments below fill in the placeholders of the claims, release_claims and count_backlog in
 -- parts.sql, which the inbox shares with the outbox.
 
 -- part: table
@@ -27,12 +22,6 @@ consumer = ${1} AND
 -- part: dead
 AND (SELECT m.state FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = (o.consumer, o.message_id) AND {same_message o}) IS NULL
 
--- Preserves message order across a consumer's two queues, the main queue and the retry queue. It
--- compares the row {1} with the first unfinished row e of its ordering key in the other queue:
---   - The row that was stored first goes first.
---   - The exception is a row of the main queue that has never been claimed and is due after the other
---     row. It was scheduled, so it goes second.
---   - A leased row of the retry queue stays first, even if the due times have changed since its claim.
 -- part: and_in_order
 AND (IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_order) WHERE a.consumer = {other_queue $11} AND a.lane >= ''), NULL,
       (SELECT IF({is_retry_queue $11},
@@ -41,20 +30,11 @@ AND (IF(NOT EXISTS (SELECT 1 FROM inbox_stored AS a FORCE INDEX (inbox_stored_or
        FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE e.consumer = {other_queue $11} AND e.lane = {1}.lane
        ORDER BY e.lane, e.seq LIMIT 1)) IS NOT TRUE)
 
--- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
--- same message has since been processed or accepted. The claimed row is then skipped as a
--- duplicate and no longer blocks later messages with its ordering key.
---
--- To prevent a redelivery loop, this applies only while the row's claim count (the attempt column)
--- does not exceed its failure count (the rejections column).
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue $11} AND COALESCE(
     (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE (m.consumer, m.message_id) = ({owner $11}, {1}.message_id)
          AND {same_message {1}}), false))
 
--- Restricts a claim to the topic $12. The row {1} matches if $12 is empty, if it has that topic, or
--- if it is exempt from topic filters (see any_topic in parts.sql). The condition is never NULL,
--- because the claim aggregates it over the rows of an ordering key, and aggregates ignore NULL.
 -- part: and_topic
 AND ((LENGTH($12) = 0 OR {1}.topic = $12 OR {any_topic {1}}) IS TRUE)
 
@@ -64,24 +44,11 @@ AND ((LENGTH($12) = 0 OR {1}.topic = $12 OR {any_topic {1}}) IS TRUE)
 -- part: given_number
 COALESCE(g.seq, {first} + g.n)
 
--- Reserves and returns sequence numbers. This keeps the numbers in the caller's order when the
--- library splits a large list of messages across several INSERT statements.
---
--- Arguments: $1 how many numbers to reserve.
 -- name: reserve_numbers
 {reserve};
 
--- Stores messages for a consumer to handle later. Each gets a deduplication record in
--- inbox_messages (its inbox row) and a row in inbox_stored. It skips each message whose ID or
--- idempotency key already has an inbox row, or whose ID is in the consumer's retry queue. A message
--- that is not skipped replaces any processed or canceled row with its ID. If its ID has a dead
--- row, it gets only the inbox row, and the library decides whether it replaces that row. Returns one
--- row per accepted message: the JSON array [[seq, '', id, due]], and an empty string.
---
--- Arguments:
---   $1  lock wait timeout (ignored)
---   $2  JSON array of messages (see wireRow in package outboxstore)
---   $3  consumer
+-- Like append_binary, without $4. Each message has the field payload, in hexadecimal. It returns one row
+-- per accepted message: the JSON array [[seq, '', id, due]], and an empty string.
 --
 -- The inbox rows are inserted first. That insert waits for any open transaction that has inserted
 -- the same row. If that transaction commits, the library runs the statement again, which then skips
@@ -122,22 +89,8 @@ SELECT JSON_ARRAY(JSON_ARRAY(o.seq, '', CONVERT(o.message_id USING utf8mb4), o.d
 FROM {ids @inbox_rows} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (PRIMARY) ON o.seq = {given_number}
 WHERE {is_new};
 
--- For each message that the append statement skipped as a duplicate, returns the existing message.
--- It looks for an inbox row with the same idempotency key, then for one with the same message ID,
--- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
--- one that is dead, erased or stripped, the result has sequence number 0 and no payload.
---
--- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled,
--- erased, digest or 0, and whether a row without a digest has been edited.
---
--- Arguments:
---   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
---   $2  consumer
---
--- The first three steps find, lock and delete matching inbox rows whose lease has expired, so that
--- the next append can accept those messages. Rows that another transaction has locked are skipped.
--- The other dialects do this in delete_expired_inbox_rows.
+-- The first three steps find, lock and delete matching inbox rows whose lease has expired, so that the
+-- next append can accept those messages. The other dialects do this in delete_expired_inbox_rows.
 -- name: find_duplicates
 {whole} SELECT {as_messages} INTO @inbox_gone FROM (
     SELECT i.consumer, i.message_id FROM {ids $1}
@@ -170,39 +123,16 @@ SELECT g.n, o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.orde
 FROM {ids $1} STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = {retry_queue $2} AND o.message_id = g.id
 WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL;
 
--- Whether an operator has edited the row {1}, whose consumer is $2. Only a broker's message has a
--- mark in its metadata. For an accepted message, the saved original shows the edit; see edit.sql.
 -- part: was_edited
 ({edited {1}} OR (SELECT MAX(s.seq) FROM inbox_stored AS s FORCE INDEX (inbox_stored_id)
                   WHERE s.consumer = CONCAT($2, ' (as it was 1)') AND s.message_id = {1}.message_id) IS NOT NULL)
 
--- Leases due rows of a queue, preferring the oldest, and returns them in no particular order. A row
--- that fails the topic filter is not leased and blocks the later rows of its ordering key. The
--- result columns, the byte limit and the handling of ordering keys are the same as for
--- claim_bounded in outbox.sql.
---
--- Arguments:
---   $1   lease owner
---   $2   lease token
---   $3   lease duration in microseconds
---   $4   maximum number of rows
---   $5   maximum number of rows per ordering key
---   $6   ordering key after which the key scan starts, or '' to start at the first key
---   $7   maximum number of ordering keys to scan
---   $8   earliest due time of rows without an ordering key, or -2^56 for no limit
---   $9   whether to reclaim expired leases on rows without an ordering key
---   $10  byte limit
---   $11  queue name
---   $12  topic, or '' for any
---
--- The columns digest, must_run and lease_expired follow the row's others. If the claim has taken over an
--- expired lease, the last is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows
--- it is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
+-- Like claim_marked, without the mark and the column of the lowest sequence number.
 -- name: claim_bounded
 {claim};
 
--- Like claim_bounded, but ignores $6 and takes the ordering keys from the due rows and the expired
--- leases. The first column is '+' if it reached the limit $7, and NULL otherwise.
+-- It has the arguments and columns of claim_bounded, and takes the ordering keys from the due rows and the
+-- expired leases. The first column is '+' if it reached the limit $7, and NULL otherwise.
 -- name: claim_due_keys
 {claim_due_keys};
 
@@ -219,7 +149,7 @@ WHERE {taken $2, g.id} IS NULL AND {taken $2, {key g.tenant, 0x00, g.k}} IS NULL
      (SELECT ordering_key FROM inbox_stored FORCE INDEX (inbox_stored_time)
       WHERE {is_retry_queue $11} AND consumer = {owner $11} AND state = 'accepted' AND due_at <= {now} ORDER BY due_at {1}, seq {1} LIMIT $7))
 
--- See claimable in postgres/stored.sql. It ignores $2.
+-- It ignores $2.
 -- name: has_claimable_rows
 SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
     (SELECT 1 AS free FROM inbox_stored AS o FORCE INDEX (inbox_stored_due)
@@ -228,47 +158,20 @@ SELECT COUNT(*) >= 32 OR COALESCE(MAX(free), 0) FROM (
     UNION ALL
     (SELECT COALESCE(o.lease_until, o.due_at) <= {now} FROM inbox_stored AS o FORCE INDEX (inbox_stored_order) WHERE o.consumer = $3 AND o.lane >= '' LIMIT 32)) AS unfinished;
 
--- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
--- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
--- lease token is still current are affected, and their sequence numbers are returned.
---
--- Arguments: $1 JSON array of {seq, lease_token, delay}.
 -- name: release_claims
 {release};
 
--- Sets leases to expire the given duration from now. Only rows whose lease token is still current
--- are affected, and their sequence numbers are returned.
---
--- Arguments:
---   $1  JSON array of {seq, lease_token}
---   $2  lease duration in microseconds
---
--- A row that is locked by its handler's open transaction is skipped. That lock already keeps other
--- claims away, and the renewal must not wait for it.
 -- name: renew_claims
 {whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_held FROM (
     SELECT o.seq FROM {leases} {row inbox_stored} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o} SKIP LOCKED) AS held;
 UPDATE {seqs @inbox_held} {row inbox_stored} SET o.lease_until = {now} + $2;
 SELECT g.seq FROM {seqs @inbox_held};
 
--- Records a nacked delivery of each given row: increments its failure count, stores the error and
--- ends its lease. The row is due again after "delay" microseconds. Only rows whose lease token is
--- still current are affected, and their sequence numbers are returned.
---
--- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
---
--- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
--- handler enforces the attempt limit.
 -- name: reject_claims
 {held};
 UPDATE {leases} {row inbox_stored}
 SET o.rejections = o.rejections + 1, o.last_error = g.error, o.state = 'accepted', {unleased}, o.due_at = {delayed}
 WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
--- Returns the numbers of unclaimed, running and dead rows in a queue, and how long the oldest
--- unclaimed row has been due, in microseconds. The last value is 0 or NULL if no row is due. A dead
--- message is not counted if a later delivery of it was processed or accepted.
---
--- Arguments: $1 row limit of each subquery, so large counts are lower bounds; $2 queue name.
 -- name: count_backlog
 {stats {earliest}};

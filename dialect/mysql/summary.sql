@@ -1,8 +1,8 @@
--- Statements with which the summary checks an alert about the outbox, for MySQL and MariaDB. The
--- PostgreSQL file documents their arguments and results.
+-- Statements with which the summary checks an alert about the outbox, for MySQL and MariaDB.
+-- The contracts are in ../postgres/summary.sql.
 
--- The index orders a topic's rows by due time only if they have no ordering key. The walk over the
--- topics works like consumers_in in planner.sql.
+-- The index orders a topic's rows by due time only if they have no ordering key. The walk over the topics
+-- works like consumers_in in planner.sql.
 -- name: list_overdue_topics
 {whole} WITH RECURSIVE walk (previous, name, n) AS (
     SELECT MIN(topic), MIN(topic), 1 FROM outbox_messages FORCE INDEX (outbox_messages_topic)

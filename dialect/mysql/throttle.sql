@@ -1,5 +1,5 @@
--- The claims of package router/throttle, for MySQL and MariaDB. The PostgreSQL file documents their
--- arguments and results.
+-- The claims of package router/throttle, for MySQL and MariaDB.
+-- The contracts are in ../postgres/throttle.sql.
 
 -- The tables are created before the indexes.
 -- name: is_installed
@@ -59,6 +59,7 @@ FROM inbox_stored AS e FORCE INDEX (inbox_stored_order) WHERE {1} ORDER BY e.lan
 SELECT seq, tenant_id, lease_owner, consumer = $1 AND lease_until < $2 FROM inbox_stored FORCE INDEX (inbox_stored_tenant_due)
 WHERE consumer IN ($1, {other_queue $1}) AND state = 'leased';
 
+-- Like list_tenants_marked, without the marks. $3 is the first name to list.
 -- name: list_tenants
 {without_mrr} WITH RECURSIVE walk (tenant, n) AS (
     SELECT (SELECT o.tenant_id {by_due} AND o.tenant_id >= $3 ORDER BY o.tenant_id LIMIT 1), 1
@@ -71,17 +72,20 @@ WHERE consumer IN ($1, {other_queue $1}) AND state = 'leased';
          OR (SELECT 1 {by_due} AND o.tenant_id = walk.tenant AND o.due_at <= $2 AND {is_first} LIMIT 1) IS NOT NULL)
 FROM walk WHERE tenant IS NOT NULL ORDER BY n;
 
+-- Like list_newest_marked, without the marks and $5.
 -- name: list_newest
 SELECT o.tenant_id, {is_first} FROM inbox_stored AS o FORCE INDEX (inbox_stored_time)
 WHERE o.consumer = $1 AND o.state = 'accepted' AND o.due_at <= $2 ORDER BY o.due_at DESC, o.seq DESC LIMIT $3;
 
+-- Like list_oldest_marked, without the mark and $7.
 -- name: list_oldest
 SELECT o.seq, {is_first} {by_due} AND o.tenant_id = $3 AND o.due_at <= $2 ORDER BY o.due_at, o.seq LIMIT $4;
 
 -- part: by_key
 FROM inbox_stored AS o FORCE INDEX (inbox_stored_tenant_key) WHERE o.consumer = $1 AND o.state = 'accepted' AND o.tenant_id = $3
 
--- The scan includes the empty ordering key if $5 is empty; see claim in parts.sql.
+-- Like list_heads_marked, without the mark. The scan includes the empty ordering key if $5 is empty; see
+-- claim in parts.sql.
 -- name: list_heads
 {without_mrr} WITH RECURSIVE walk (lane, n) AS (
     SELECT (SELECT o.ordering_key {by_key} AND o.ordering_key >= CONCAT($5, IF(LENGTH($5) = 0, '', 0x00)) ORDER BY o.ordering_key LIMIT 1), 1

@@ -1,5 +1,5 @@
--- Statements that show throttled consumers and erase their tenants, for MySQL and MariaDB. The PostgreSQL
--- file describes them.
+-- Statements that show throttled consumers and erase their tenants, for MySQL and MariaDB.
+-- The contracts are in ../postgres/throttle_operator.sql.
 
 -- The catalog omits a table on which the user has no privilege.
 -- part: visible

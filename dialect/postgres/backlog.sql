@@ -1,6 +1,6 @@
 -- Reads of the backlog in inbox_stored, for PostgreSQL.
 
--- Returns the results of stats (stored.sql) and count_retrying (lifecycle.sql) for several queues.
+-- Returns the results of count_backlog (stored.sql) and count_retrying (lifecycle.sql) for several queues.
 -- The store runs those two statements for any queue that is missing from the result.
 --
 -- Columns: the queue's position, counted from 1; the numbers of unclaimed, running and dead rows;

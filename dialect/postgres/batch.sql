@@ -9,9 +9,8 @@
 --   $2  consumer
 --   $3  JSON array of {n, id, tenant, key, digest}, where n is the message's position
 --
--- Rows are inserted in order of n. The caller sorts the messages, so that two transactions with the
--- same messages cannot deadlock. The lock wait is limited in the same way as in the begin statement
--- of inbox.sql.
+-- Rows are inserted in order of n. The caller sorts the messages, so that two transactions with the same
+-- messages cannot deadlock. The lock wait is limited in the same way as in insert_inbox_row in inbox.sql.
 -- name: insert_inbox_rows
 WITH {bound}, staged AS (
     INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, digest)
@@ -71,7 +70,7 @@ WHERE current_setting('transaction_isolation') = 'read committed'
 UNION ALL
 SELECT -1, NULL, NULL, NULL, NULL, NULL WHERE current_setting('transaction_isolation') <> 'read committed';
 
--- Makes any COMMIT of the current transaction fail until unguard runs. This stops a handler from
+-- Makes any COMMIT of the current transaction fail until unblock_commit runs. This stops a handler from
 -- committing a transaction that it shares with other messages.
 --
 -- At commit, PostgreSQL runs the query of every open WITH HOLD cursor. This query fails to cast its
@@ -81,7 +80,7 @@ SELECT -1, NULL, NULL, NULL, NULL, NULL WHERE current_setting('transaction_isola
 DECLARE watermill_inbox_guard NO SCROLL CURSOR WITH HOLD FOR
 SELECT concat('Other messages share this transaction: let the library commit it, or set Batch to 1')::int;
 
--- Allows a transaction that several messages share to commit again. It closes the cursor that the
--- guard statement opened to make a handler's own COMMIT fail.
+-- Allows a transaction that several messages share to commit again. It closes the cursor that block_commit
+-- opened to make a handler's own COMMIT fail.
 -- name: unblock_commit
 CLOSE watermill_inbox_guard;

@@ -1,5 +1,5 @@
--- Statements that replay or give up a page of stored messages, for PostgreSQL. Most do for several
--- rows what the statement in their comment does for one. See inboxstore/retries_bulk.go.
+-- Statements that replay or give up a page of stored messages, for PostgreSQL. Most do for several rows
+-- what the statement in their comment does for one.
 
 -- Expands $1, a JSON array of objects, into the table g. Each statement documents its fields.
 -- part: records
@@ -40,7 +40,7 @@ SELECT o.seq, (SELECT state::text FROM {row_by_id m.consumer = o.consumer AND m.
        EXISTS (SELECT FROM {stored_by_id s.consumer = {other_queue o.queue} AND s.message_id BETWEEN o.message_id AND o.message_id})
 FROM {records} {record};
 
--- Like begin. Inserts an inbox row for each stored row in the given order, unless there is a
+-- Like insert_inbox_row. Inserts an inbox row for each stored row in the given order, unless there is a
 -- conflict. Returns the consumer and message ID of each inserted row.
 --
 -- Arguments: $1 JSON array of {seq, keyed}. The inbox row gets the idempotency key only if keyed is 1.
@@ -51,7 +51,7 @@ ORDER BY g.place
 ON CONFLICT DO NOTHING
 RETURNING consumer, message_id;
 
--- Like unstage. Deletes the inbox rows of stored messages.
+-- Like delete_inbox_row. Deletes the inbox rows of stored messages.
 --
 -- Arguments: $1 JSON array of {seq}.
 -- name: delete_inbox_rows_of_stored
@@ -77,11 +77,10 @@ FROM found WHERE d.ctid = found.location AND d.tableoid = found.part;
 -- new sequence numbers in the given order, so each is delivered after the other messages with its
 -- ordering key. Returns the new number and the queue of each changed row.
 --
+-- It sets must_run.
+--
 -- A message from a broker moves to the retry queue, unless that queue has a row with its ID. Any other
 -- message needs the inbox row in state 'a' (accepted) that insert_replayed_inbox_rows in dead.sql has inserted.
---
--- It sets must_run, because an earlier release that still runs after the migration leaves that unset
--- in its dead rows.
 --
 -- Arguments: $1 JSON array of {seq, broker}, in sequence order. broker is 1 or 0.
 --
@@ -101,7 +100,7 @@ FROM numbered AS n
 WHERE o.ctid = n.location AND o.tableoid = n.part
 RETURNING o.seq, o.consumer;
 
--- Like forget. Deletes the failure records of stored messages.
+-- Like delete_failure_count. Deletes the failure records of stored messages.
 --
 -- Arguments: $1 JSON array of {seq}.
 -- name: delete_failure_counts_of_stored

@@ -251,9 +251,9 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
        CASE WHEN NOT o.stripped THEN (extract(epoch FROM o.finished_at) * 1000000)::bigint END, octet_length(o.payload), CASE WHEN $2::boolean THEN o.payload END
 FROM inbox_stored AS o WHERE o.seq = $1::bigint;
 
--- Lists dead, or published and canceled, outbox messages, newest first. The statements list_outbox_finished,
--- list_outbox_unfinished and read_outbox_message have the same arguments and columns as their inbox_ counterparts. The
--- consumer column is empty, because outbox messages have no consumer.
+-- Lists dead, or published and canceled, outbox messages, newest first. The statements
+-- list_outbox_finished, list_outbox_unfinished and read_outbox_message have the same arguments and columns
+-- as their inbox_ counterparts. The consumer column is empty, because outbox messages have no consumer.
 -- name: list_outbox_finished
 WITH looked AS MATERIALIZED (
     {finished_before SELECT {finished_columns} FROM outbox_messages WHERE state = $1::text}
@@ -268,6 +268,7 @@ UNION ALL
 (SELECT seq, '', '', '', '', 0, '', (extract(epoch FROM finished_at) * 1000000)::bigint, NULL, false, '' FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at DESC, seq DESC;
 
+-- Like list_inbox_unfinished, for the outbox.
 -- name: list_outbox_unfinished
 WITH looked AS MATERIALIZED (
     SELECT * FROM (
@@ -295,6 +296,7 @@ UNION ALL
  FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET $8::int - 1)
 ORDER BY at, seq;
 
+-- Like read_inbox_message, for the outbox.
 -- name: read_outbox_message
 SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31 23:59:59.999999')) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
@@ -307,6 +309,7 @@ FROM outbox_messages AS o WHERE o.seq = $1::bigint;
 -- name: read_inbox_last_number
 SELECT coalesce((SELECT seq FROM inbox_stored ORDER BY seq DESC LIMIT 1), 0);
 
+-- Like read_inbox_last_number, for outbox_messages.
 -- name: read_outbox_last_number
 SELECT coalesce((SELECT seq FROM outbox_messages ORDER BY seq DESC LIMIT 1), 0);
 
@@ -328,6 +331,7 @@ o.topic, o.message_id, octet_length(o.payload), {preview_fits},
 SELECT o.seq, o.consumer, {preview}
 FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
 
+-- Like read_inbox_previews, for the outbox.
 -- name: read_outbox_previews
 SELECT o.seq, '', {preview}
 FROM outbox_messages AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));

@@ -39,8 +39,8 @@ FROM (SELECT logicalrelid::text AS name FROM pg_dist_partition ORDER BY 1 LIMIT 
 -- A command is not restricted if a permissive policy has the condition true, and no restrictive policy
 -- has another. The statement examines SELECT, and each other command that the role may run.
 --
--- Unlike warnings, it reads only the catalog, because a policy can make a query of its table fail.
--- It omits partitions, whose policies do not apply to a query of the partitioned table.
+-- Unlike list_warnings, it reads only the catalog, because a policy can make a query of its table fail. It
+-- omits partitions, whose policies do not apply to a query of the partitioned table.
 -- name: list_row_security_tables
 SELECT quote_ident(current_user), format('%I.%I', n.nspname, c.relname), c.relname::text
 FROM pg_catalog.pg_class AS c JOIN pg_catalog.pg_namespace AS n ON n.oid = c.relnamespace
@@ -104,8 +104,8 @@ WHERE c.relkind IN ('r', 'p') AND c.relname = (SELECT t.relname FROM pg_catalog.
   AND has_schema_privilege(c.relnamespace, 'USAGE') AND has_table_privilege(c.oid, 'INSERT')
 GROUP BY c.relname HAVING count(*) > 1;
 
--- Reports a sequence that is behind the highest seq value in its table.
--- The columns are those of warnings.
+-- Reports a sequence that is behind the highest seq value in its table. The columns are those of
+-- list_warnings.
 --
 -- PostgreSQL reports no last value for a sequence that has not been used since it was created or
 -- restarted, so the check calls nextval on such a sequence. It skips partitioned tables, which may

@@ -1,5 +1,5 @@
--- Statements for failure records (inbox_failures) and dead inbox messages (inbox_stored), for
--- PostgreSQL.
+-- Statements for failure records and dead inbox messages, for PostgreSQL. A failure record is a message's
+-- row in inbox_failures, which holds its failure count. Dead messages are in inbox_stored.
 
 -- Records a failed delivery and returns the message's number of failed deliveries. A new failure
 -- record starts at 1.
@@ -94,7 +94,7 @@ ORDER BY f.last_failed_at DESC, f.attempts DESC LIMIT $5::int;
                   OFFSET 0)
 
 -- Deletes a message's inbox row, so that later deliveries are not treated as duplicates. Usually
--- the begin statement inserted that row earlier in the same transaction.
+-- insert_inbox_row inserted that row earlier in the same transaction.
 --
 -- Arguments: $1 consumer, $2 message ID.
 -- name: delete_inbox_row
@@ -119,9 +119,9 @@ DELETE FROM inbox_messages WHERE consumer = $1 AND message_id = $2;
 --   $13 source or NULL
 --   $14 occurrence time in microseconds since the Unix epoch, or NULL
 --
--- In the same transaction, the caller first inserts and deletes the message's inbox row (begin and
--- unstage). This proves that the message is neither processed nor being handled, and blocks other
--- deliveries until the commit. Overwriting is therefore safe: an existing stored row is either dead
+-- In the same transaction, the caller first inserts and deletes the message's inbox row (insert_inbox_row
+-- and delete_inbox_row). This proves that the message is neither processed nor being handled, and blocks
+-- other deliveries until the commit. Overwriting is therefore safe: an existing stored row is either dead
 -- or left over from a message whose inbox row was purged.
 -- name: upsert_dead_row
 INSERT INTO inbox_stored (consumer, message_id, state, topic, payload, metadata, last_error, rejections, tenant_id,

@@ -37,9 +37,9 @@ WHERE o.seq = $1::bigint AND NOT EXISTS (SELECT FROM inbox_stored AS k WHERE k.c
 -- name: edit_inbox_dead
 UPDATE inbox_stored SET payload = coalesce($2::bytea, payload), metadata = coalesce($3::text, metadata) WHERE seq = $1::bigint AND (state = 'dead') IS TRUE;
 
--- Returns the copy of a dead inbox message that the save_inbox_original statement saved before an edit. The
--- columns are those of list_dead in dead.sql, except that the last is the time of the edit, which
--- the saved row stores in due_at.
+-- Returns the copy of a dead inbox message that save_inbox_original saved before an edit. The columns are
+-- those of list_dead in dead.sql, except that the last is the time of the edit, which the saved row stores
+-- in due_at.
 --
 -- Arguments:
 --   $1  sequence number of the saved row

@@ -2,15 +2,18 @@
 -- subscriber) as processed or dead, for PostgreSQL. The lease token acts as a
 -- fencing token: a process that has lost its lease cannot change the message.
 
+-- Runs before mark_processed, and does the work of use_indexes while the tables are small; see while_small
+-- in planner.sql.
 -- name: use_indexes_to_mark_processed
 {while_small 48, ARRAY['inbox_messages', 'inbox_stored']};
 
+-- Like use_indexes_to_mark_processed, before mark_processed_one.
 -- name: use_indexes_to_mark_processed_one
 {while_small 10, ARRAY['inbox_messages', 'inbox_stored']};
 
 -- Marks accepted messages as processed, if their lease tokens are still current. It updates both
--- inbox_stored and inbox_messages. Returns one text value per marked message: its sequence number,
--- a space, and the schemas in search_path (see begin in inbox.sql).
+-- inbox_stored and inbox_messages. Returns one text value per marked message: its sequence number, a
+-- space, and the schemas in search_path (see insert_inbox_row in inbox.sql).
 --
 -- Arguments: $1 JSON array of {seq, lease_token}.
 --
@@ -36,22 +39,22 @@ WITH g AS MATERIALIZED (
 )
 SELECT concat_ws(' ', seq, current_schemas(false)::text) FROM handled;
 
--- Marks a single message as processed, with the same behavior and result as fence. It takes less
+-- Marks a single message as processed, with the same behavior and result as mark_processed. It takes less
 -- server time, because it parses no JSON and needs no join for the lease token.
 --
 -- Arguments: $1 sequence number, $2 lease token.
 -- name: mark_processed_one
-{fence_one};
+{mark_one};
 
 -- Like mark_processed_one. If it returns a row, it has also done the work of restore_settings in planner.sql,
 -- whose argument is $3.
 -- name: mark_processed_one_restoring
-{fence_one}, string_to_array($3::text, ' ') AS s
+{mark_one}, string_to_array($3::text, ' ') AS s
 WHERE concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], true), set_config('enable_seqscan', s[3], true),
              set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true),
              set_config('max_parallel_workers_per_gather', s[6], true)) <> '';
 
--- part: fence_one
+-- part: mark_one
 WITH handled AS (
     UPDATE inbox_stored
     SET state = 'processed', finished_at = now(), lease_token = NULL, lease_owner = NULL, lease_until = NULL,

@@ -1,12 +1,14 @@
 -- Inbox statements for PostgreSQL: deduplication, retention and startup checks. The library
 -- replaces the default table names with the configured ones.
 --
--- An inbox row is the deduplication record of a message in inbox_messages. Its state is 'p'
--- (processed), 'a' (accepted and not yet processed) or 'l' (being handled under a lease). Other
--- files also write this table; ../tables.go lists all statements that use it.
+-- An inbox row is the deduplication record of a message in inbox_messages. Its state is 'p' (processed),
+-- 'a' (accepted and not yet processed) or 'l' (being handled under a lease).
 --
 -- Every statement converts a digest with CAST. Some drivers write arguments into the SQL text, where
 -- the operator :: would apply before the minus sign, and overflow for the lowest digest.
+--
+-- tenant_id scopes the idempotency key: each tenant may use a key once. It does not indicate which tenant
+-- owns the row.
 
 -- Inserts the inbox row of a message, unless the consumer already has a row with the same message
 -- ID or idempotency key. The first result column is 'fresh' if the row was inserted. Otherwise it
@@ -49,8 +51,8 @@ FROM bound;
 --
 -- Arguments: $1 consumer, $2 message ID, $3 tenant, $4 idempotency key or NULL.
 --
--- The library runs this lookup when the begin statement could neither insert the inbox row nor see
--- the conflicting row. That happens if the conflicting row was committed while begin waited for it,
+-- The library runs this lookup when insert_inbox_row could neither insert the inbox row nor see the
+-- conflicting row. That happens if the conflicting row was committed while insert_inbox_row waited for it,
 -- if it has the same idempotency key but a different message ID, or if it may be another message.
 -- name: find_inbox_row
 SELECT state::text, message_id, tenant_id, idempotency_key, digest FROM (
@@ -109,8 +111,8 @@ WHERE EXISTS (SELECT FROM pg_catalog.pg_attribute AS a
               WHERE a.attrelid = p.partrelid AND a.attnum = ANY (p.partattrs) AND a.attname NOT IN ('consumer', 'tenant_id', 'idempotency_key'))
 GROUP BY p.partrelid;
 
--- Like faults, for a trigger that can redirect new rows to child tables. The problem applies only if
--- has_own_rows returns false.
+-- Like list_index_problems, for a trigger that can redirect new rows to child tables. The problem applies
+-- only if has_own_rows returns false.
 --
 -- tgtype & 7 = 7 matches a BEFORE INSERT … FOR EACH ROW trigger; see pg_trigger.h.
 -- name: find_redirecting_trigger

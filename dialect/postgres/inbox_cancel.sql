@@ -15,8 +15,8 @@ SELECT concat(value, left(set_config('lock_timeout', $1::text, true), 0)) FROM o
 -- name: lock_row_in_state
 SELECT metadata FROM inbox_stored WHERE seq = $1::bigint AND state = $2::text FOR UPDATE;
 
--- Ends the lease of a message that is claimed but has not started, and takes back the claim's count.
--- It affects no row if the lease owner lacks the suffix (see start in fence.sql), or if the row is
+-- Ends the lease of a message that is claimed but has not started, and takes back the claim's count. It
+-- affects no row if the lease owner lacks the suffix (see mark_started in fence.sql), or if the row is
 -- locked, as it is by the transaction of its handler.
 --
 -- Arguments: $1 sequence number, $2 suffix.

@@ -5,6 +5,8 @@
 -- every row of a page with these columns: sequence number or 0, consumer or queue name, message ID,
 -- and 1 if the row belongs to the tenant $1. A row without a tenant has the tenant of its inbox row.
 
+-- Reads a page of inbox_stored.
+--
 -- Further arguments: $2 sequence number after which the page starts, $3 page size.
 --
 -- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
@@ -22,6 +24,8 @@ SELECT o.seq, o.consumer, o.message_id,
        o.idempotency_key IS NOT NULL
 FROM inbox_stored AS o WHERE o.seq > $2::bigint ORDER BY o.seq LIMIT $3::int;
 
+-- Reads a page of inbox_failures.
+--
 -- Further arguments: $2 consumer and $3 message ID after which the page starts, $4 page size.
 -- name: scan_failures
 SELECT 0, f.consumer, f.message_id,
@@ -109,7 +113,7 @@ WHERE m.consumer = ANY (ARRAY[g.consumer]) AND m.message_id BETWEEN g.id AND g.i
 -- name: read_payload
 SELECT payload FROM inbox_stored WHERE seq = $1::bigint;
 
--- The remaining statements erase a page of messages; see inboxstore/operator_erase_page.go.
+-- The remaining statements erase a page of messages.
 
 -- Like find_message for several IDs. The message ID is an extra last column.
 --
@@ -166,7 +170,7 @@ WHERE f.consumer = ANY (ARRAY[g.consumer]) AND f.message_id BETWEEN g.id AND g.i
 -- name: lock_available
 SELECT seq, metadata FROM inbox_stored WHERE seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) FOR UPDATE SKIP LOCKED;
 
--- Like record, for inbox rows without a lease. It sets no digest.
+-- Like set_inbox_row_processed, for inbox rows without a lease. It sets no digest.
 --
 -- Arguments: $1 JSON array of {consumer, id}, $2 expected state, $3 record time.
 -- name: set_listed_processed
@@ -174,7 +178,7 @@ UPDATE inbox_messages AS m SET state = 'p', receipt = NULL, lease_until = NULL, 
 FROM json_to_recordset($1::text::json) AS g(consumer text, id text)
 WHERE m.consumer = ANY (ARRAY[g.consumer]) AND m.message_id BETWEEN g.id AND g.id AND m.state::text = $2::text;
 
--- Like cancel, for locked rows without a lease.
+-- Like cancel_stored_row, for locked rows without a lease.
 --
 -- Arguments: $1 JSON array of sequence numbers, $2 time of the cancellation.
 -- name: cancel_listed
@@ -183,7 +187,7 @@ SET consumer = {owner consumer}, state = 'canceled', finished_at = 'epoch'::time
     lease_token = NULL, lease_owner = NULL, lease_until = NULL, stripped = false
 WHERE seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint));
 
--- Like erase, for rows that are not originals of edited messages.
+-- Like erase_stored_row, for rows that are not originals of edited messages.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: erase_listed

@@ -2,8 +2,8 @@
 -- statements that purge related rows. Times are microseconds since the Unix epoch.
 
 -- Returns the other transactions that have written to inbox_messages and have not ended. A running
--- handler's inbox row is invisible, so the store waits for these. A dialect whose page statement waits
--- for uncommitted rows does not need this statement.
+-- handler's inbox row is invisible, so the store waits for these. A dialect whose list_rows_to_forget
+-- waits for uncommitted rows does not need this statement.
 -- name: list_writers
 SELECT virtualtransaction FROM pg_catalog.pg_locks
 WHERE locktype = 'relation' AND mode = 'RowExclusiveLock' AND granted AND relation = to_regclass('inbox_messages')
@@ -35,6 +35,8 @@ LEFT JOIN LATERAL (SELECT seq, state, lease_until FROM inbox_stored WHERE consum
 SELECT o.seq, o.state = 'canceled' OR o.erased_at IS NOT NULL
 FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r)) FOR UPDATE;
 
+-- Deletes rows of inbox_stored.
+--
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: delete_stored_rows
 DELETE FROM inbox_stored WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));

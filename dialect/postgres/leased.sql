@@ -2,7 +2,7 @@
 -- transaction, and the message's inbox row holds a lease. The receipt column stores the lease
 -- token. Leases expire by the database's clock.
 
--- Runs before the statements that change one lease. The expire statement runs after use_indexes.
+-- Runs before the statements that change one lease. delete_expired_leases runs after use_indexes.
 -- name: use_indexes_to_change_lease
 {while_small 10, ARRAY['inbox_messages']};
 
@@ -17,9 +17,9 @@
 --   $4  tenant
 --   $5  idempotency key or NULL
 --
--- The expired row may belong to another message with the same idempotency key. It is deleted too,
--- because it would otherwise block this message until the other message is redelivered. The lock
--- wait is limited in the same way as in the begin statement of inbox.sql.
+-- The expired row may belong to another message with the same idempotency key. It is deleted too, because
+-- it would otherwise block this message until the other message is redelivered. The lock wait is limited
+-- in the same way as in insert_inbox_row in inbox.sql.
 -- name: delete_expired_leases
 WITH {bound}, same AS MATERIALIZED (
     SELECT consumer, message_id, state, lease_until FROM {row_by_id m.consumer = $2::text AND m.message_id BETWEEN $3::text AND $3::text}
@@ -36,7 +36,7 @@ SELECT (SELECT count(*) FROM expired),
        (SELECT coalesce(max(greatest(0, (extract(epoch FROM lease_until - clock_timestamp()) * 1000000)::bigint)), 0) FROM same WHERE state = 'l'),
        set_config('lock_timeout', (SELECT before FROM bound), true);
 
--- Puts a lease on the inbox row that the begin statement has inserted in this transaction.
+-- Puts a lease on the inbox row that insert_inbox_row has inserted in this transaction.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 lease token, $4 lease duration in microseconds.
 -- name: acquire_lease

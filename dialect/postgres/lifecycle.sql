@@ -1,6 +1,5 @@
--- Statements that read stored messages and change their state in place, for PostgreSQL.
--- inboxstore/retries.go describes the state transitions. A queue name is a value of the consumer
--- column: either a consumer or its retry queue.
+-- Statements that read stored messages and change their state in place, for PostgreSQL. A queue name is a
+-- value of the consumer column: either a consumer or its retry queue.
 
 -- Returns the sequence number and state of a stored message, or no row if there is none.
 --
@@ -21,15 +20,15 @@ FROM inbox_stored WHERE seq = $1::bigint;
 -- Returns a row if a message that was claimed from a retry queue still has that lease. Otherwise the
 -- library skips the retry. Another delivery may have taken over and made the message dead. It may also
 -- have processed the message, and a purge may then have deleted both the retry and the deduplication
--- record. The check runs after the begin statement has inserted a new inbox row.
+-- record. The check runs after insert_inbox_row has inserted a new inbox row.
 --
 -- Arguments: $1 consumer, $2 message ID, $3 sequence number, $4 lease token.
 --
--- At Repeatable Read and Serializable, a snapshot taken before the purge still shows the deleted
--- retry. The statement therefore also counts the message's inbox rows. Such a snapshot shows two:
--- the purged row and the row that begin inserted. The statement then returns no row. This check
--- misses the purge only if the snapshot predates the purged inbox row, which requires a transaction
--- that has been open for longer than the retention.
+-- At Repeatable Read and Serializable, a snapshot taken before the purge still shows the deleted retry.
+-- The statement therefore also counts the message's inbox rows. Such a snapshot shows two: the purged row
+-- and the row that insert_inbox_row inserted. The statement then returns no row. This check misses the
+-- purge only if the snapshot predates the purged inbox row, which requires a transaction that has been
+-- open for longer than the retention.
 --
 -- At Serializable, counting the inbox rows would cause serialization failures with concurrent
 -- deliveries. The count is therefore skipped if the retry's row version has not been updated or
@@ -169,8 +168,8 @@ SELECT message_id, metadata FROM inbox_stored WHERE consumer = $1::text AND mess
 SELECT seq, state, payload, metadata FROM {stored_by_id s.consumer = $1::text AND s.message_id BETWEEN $2::text AND $2::text}
 WHERE state NOT IN ('processed', 'canceled');
 
--- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_stored_row first.
--- It runs in the transaction of an intake.
+-- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_stored_row
+-- first. It runs in the transaction of an intake.
 --
 -- Arguments: $1 sequence number, $2 message ID, $3 metadata, $4 error text or NULL.
 -- name: relabel_stored_row
@@ -184,7 +183,8 @@ DELETE FROM inbox_stored WHERE seq = $1::bigint;
 
 -- Gives a stored message another ID or digest. The caller runs lock_stored_row first.
 --
--- Arguments: $1 sequence number, $2 message ID, $3 idempotency key or NULL, $4 metadata, $5 error text, $6 digest.
+-- Arguments: $1 sequence number, $2 message ID, $3 idempotency key or NULL, $4 metadata, $5 error text, $6
+-- digest.
 -- name: set_stored_identity
 UPDATE inbox_stored
 SET message_id = $2::text, idempotency_key = $3::text, metadata = $4::text, last_error = $5::text, digest = CAST($6 AS bigint)
@@ -193,8 +193,8 @@ WHERE seq = $1::bigint;
 -- Returns pairs of a name and a number. The sum of the numbers changes whenever the current transaction writes,
 -- also in a function or a trigger. Without a row, the number of writes is unknown.
 --
--- A write locks its table in a stronger mode than a read does, so the locks name the tables whose counters can change.
--- The number of locks covers writes that have no counter, such as TRUNCATE.
+-- A write locks its table in a stronger mode than a read does, so the locks name the tables whose counters
+-- can change. The number of locks covers writes that have no counter, such as TRUNCATE.
 -- name: count_writes
 SELECT 'writes'::text,
        (count(*) + coalesce(sum(pg_stat_get_xact_tuples_inserted(relation) + pg_stat_get_xact_tuples_updated(relation)

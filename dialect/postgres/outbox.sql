@@ -2,9 +2,9 @@
 -- configured ones.
 --
 -- The stored states are 'pending' (unclaimed: pending, scheduled or retrying), 'leased' (running),
--- 'forwarded' (published), 'canceled' and 'dead'. The seq column is the sequence number, and the lease_token column
--- is the lease token. Times are passed as microseconds since the Unix epoch. A list is passed as
--- one JSON argument, so the statement text never changes and the driver needs no array support.
+-- 'forwarded' (published), 'canceled' and 'dead'. The seq column is the sequence number, and the
+-- lease_token column is the lease token. Times are passed as microseconds since the Unix epoch. A list is
+-- passed as one JSON argument, so the statement text never changes and the driver needs no array support.
 --
 -- Other programs may also write rows, and a single out-of-range timestamp would make a whole
 -- statement fail. Statements therefore clamp due times to the years 1 to 9999, cap occurrence times
@@ -31,7 +31,7 @@ SELECT c.relkind = 'r' AND NOT c.relrowsecurity AND c.relchecks = 1
 FROM pg_catalog.pg_class AS c
 WHERE c.oid = to_regclass('outbox_messages');
 
--- Returns the sequence number that this session drew last. It runs after reserve, in the same
+-- Returns the sequence number that this session drew last. It runs after reserve_numbers, in the same
 -- transaction, to find out whether the transaction has inserted a message since then.
 -- name: read_last_number
 SELECT currval(pg_get_serial_sequence('outbox_messages', 'seq')::regclass);
@@ -55,12 +55,10 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('outbox_messages',
 -- deadlock.
 --
 -- If another transaction has inserted the same message, the statement waits on the unique index.
--- lock_timeout limits the wait and is restored afterward, as in the begin statement of inbox.sql.
--- ON CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the
--- transaction.
+-- lock_timeout limits the wait and is restored afterward, as in insert_inbox_row in inbox.sql. ON CONFLICT
+-- has no target, so it covers both unique indexes and a conflict never aborts the transaction.
 --
--- MySQL has append instead, which lacks $3. Each message then has the field payload, in
--- hexadecimal.
+-- MySQL has append_hex instead, which lacks $3. Each message then has the field payload, in hexadecimal.
 -- name: append_binary
 WITH {bound}, numbered AS MATERIALIZED (
     SELECT coalesce(g.seq, nextval((SELECT pg_get_serial_sequence('outbox_messages', 'seq'))::regclass)) AS number,
@@ -551,20 +549,23 @@ WHERE seq = ANY (ARRAY(SELECT unnest(seqs) FROM g)) AND state = 'leased' AND lea
   AND ((SELECT count(*) FROM g) = 1 OR (seq, lease_token) IN (SELECT unnest(seqs), lease_token FROM g))
 RETURNING seq;
 
--- The next four statements do the work of complete_claims and remove_claims for a few rows, without a
--- transaction or planner settings. Each changes rows only at the table sizes at which its plan is cheap.
--- The library repeats the work for any other row; see completion in package outboxstore.
+-- This statement and the next three do the work of complete_claims and remove_claims for a few rows,
+-- without a transaction or planner settings. Each changes rows only at the table sizes at which its plan
+-- is cheap. The library repeats the work for any other row; see completion in package outboxstore.
 --
 -- Arguments: $1 JSON array of {seq, lease_token}.
 -- name: complete_small
 {complete} FROM {few_leases {small}};
 
+-- Like complete_small, for a large table.
 -- name: complete_large
 {complete} FROM {few_leases {large}};
 
+-- Like complete_small, but deletes the rows.
 -- name: remove_small
 DELETE FROM outbox_messages AS o USING {few_leases {small}};
 
+-- Like remove_small, for a large table.
 -- name: remove_large
 DELETE FROM outbox_messages AS o USING {few_leases {large}};
 
@@ -680,7 +681,7 @@ FROM outbox_messages WHERE outage_error IS NOT NULL ORDER BY seq DESC LIMIT $1::
 -- name: count_backlog
 {stats SELECT due_at FROM outbox_messages AS o WHERE state = 'pending' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1};
 
--- The body of stats. {1} selects the earliest due time of the rows with an ordering key.
+-- The body of count_backlog. {1} selects the earliest due time of the rows with an ordering key.
 -- part: stats
 WITH free AS MATERIALIZED (
     SELECT due_at FROM outbox_messages
@@ -736,7 +737,7 @@ o.lease_token IS NULL AND o.state <> 'forwarded'
 -- part: listed_after
 {is_listed} AND (o.state, o.seq) > ({1})
 
--- Whether the row o passes the filters of list, other than the state.
+-- Whether the row o passes the filters of list_messages, other than the state.
 -- part: fits
 (o.seq > $2::bigint
       AND ($3::text = '' OR o.topic = $3::text)
@@ -751,7 +752,8 @@ fit AS NOT MATERIALIZED (SELECT * FROM outbox_messages AS o WHERE {fits})
 -- part: any_or_forwarded
 ($1::text = '' OR state IN ('forwarded', 'canceled'))
 
--- The rest of list. The table open has the dead rows, and the unfinished rows that are not read here.
+-- The rest of list_messages. The table open has the dead rows, and the unfinished rows that are not read
+-- here.
 -- part: page
 few AS MATERIALIZED (
     SELECT seq FROM outbox_messages WHERE $3::text <> '' AND topic = $3::text ORDER BY message_id LIMIT 1000

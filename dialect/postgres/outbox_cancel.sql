@@ -38,7 +38,7 @@ WITH {bound}, changed AS (
 )
 SELECT (SELECT seq FROM changed), set_config('lock_timeout', before, true) FROM bound;
 
--- Like cancel, but sets the row's due time.
+-- Like cancel_untried, but sets the row's due time.
 --
 -- Further arguments: $3 due time, of which a past time means now, $4 metadata, or NULL to keep it,
 -- $5 an ordering key that the row loses, or ''.

@@ -35,6 +35,8 @@ WITH {bound}
 SELECT n, set_config('lock_timeout', (SELECT before FROM bound), true)
 FROM (SELECT count(*) AS n FROM (SELECT o.seq FROM bound, outbox_messages AS o WHERE {listed $2} ORDER BY o.seq FOR UPDATE OF o) AS locked) AS counted;
 
+-- Returns what an erasure must know about each row.
+--
 -- Columns: sequence number, topic, message ID, tenant, state, original and erased.
 -- name: read_rows
 SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.state, coalesce({original}, false), o.erased_at IS NOT NULL
@@ -72,10 +74,14 @@ SELECT min(message_id), max(message_id) FROM (
 box = 'outbox' AND name = $1::text AND message_id BETWEEN $2::text AND $3::text AND ($4::text = '' OR tenant_id = $4::text)
     AND message_id NOT IN (SELECT json_array_elements_text($5::text::json))
 
+-- Counts recorded attempts.
+--
 -- Arguments: see the part named attempts.
 -- name: count_attempts
 SELECT count(*) FROM inbox_schema_attempts WHERE {attempts};
 
+-- Deletes recorded attempts.
+--
 -- Arguments: see the part named attempts.
 -- name: erase_attempts
 DELETE FROM inbox_schema_attempts WHERE {attempts};

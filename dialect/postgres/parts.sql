@@ -35,8 +35,9 @@ CASE WHEN {is_retry_queue {1}} THEN left({1}, -25) ELSE {retry_queue {1}} END
 -- part: edited
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"operator_edited_":true%'
 
--- Whether the inbox row m and the row {1} of inbox_stored, which have the same ID, are one message. It repeats the rule
--- of package knownid. A stored row without a digest still has its payload, so it matches only if m has no digest either.
+-- Whether the inbox row m and the row {1} of inbox_stored, which have the same ID, are one message. It
+-- repeats the rule of package knownid. A stored row without a digest still has its payload, so it matches
+-- only if m has no digest either.
 -- part: same_message
 ((m.idempotency_key = {1}.idempotency_key AND m.tenant_id = {1}.tenant_id)
  OR ((m.digest IS NULL OR m.digest = {1}.digest)

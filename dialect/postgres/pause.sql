@@ -11,19 +11,22 @@ FROM (SELECT max(version) AS version FROM inbox_schema) AS v
 LEFT JOIN inbox_schema_pauses AS p ON p.box = $1::text ORDER BY p.name;
 
 -- Locks a pause, and returns it with the current time. A missing row cannot be locked, so it inserts a
--- placeholder with a paused_at of -1. The transaction must then run write or delete.
+-- placeholder with a paused_at of -1. The transaction must then run write_pause or delete_pause.
 -- name: lock_pause
 INSERT INTO inbox_schema_pauses (box, name, paused_at, paused_by, reason)
 VALUES ($1::text, $2::text, {from_micros (-1)}, '', '')
 ON CONFLICT (box, name) DO UPDATE SET name = excluded.name
 RETURNING paused_by, reason, {to_micros paused_at}, {to_micros ends_at}, {to_micros clock_timestamp()};
 
+-- Updates a pause that lock_pause has locked.
+--
 -- Further arguments: the start, the operator's name, the reason, and the end or 0.
 -- name: write_pause
 UPDATE inbox_schema_pauses
 SET paused_at = {from_micros $3}, paused_by = $4::text, reason = $5::text, ends_at = nullif({from_micros $6}, timestamptz 'epoch')
 WHERE box = $1::text AND name = $2::text;
 
+-- Deletes a pause.
 -- name: delete_pause
 DELETE FROM inbox_schema_pauses WHERE box = $1::text AND name = $2::text;
 

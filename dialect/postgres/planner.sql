@@ -84,9 +84,10 @@ generate_subscripts(ARRAY[0], 1)
 -- part: stored_by_id
 (SELECT s.* FROM inbox_stored AS s, {by_index} WHERE {1} ORDER BY s.message_id LIMIT 1) AS stored
 
--- Sets lock_timeout to {1} for the rest of the transaction; see the begin statement of inbox.sql. The
--- limit is capped at 75% of statement_timeout, because reaching that would count as a failed delivery.
--- The arithmetic uses float8, because each connection would spend a millisecond on resolving numeric's operators.
+-- Sets lock_timeout to {1} for the rest of the transaction; see insert_inbox_row in inbox.sql. The limit
+-- is capped at 75% of statement_timeout, because reaching that would count as a failed delivery. The
+-- arithmetic uses float8, because each connection would spend a millisecond on resolving numeric's
+-- operators.
 -- part: limit_lock_wait
 set_config('lock_timeout', CASE current_setting('statement_timeout') WHEN '0' THEN {1}::text
     ELSE date_part('epoch', least({1}::text::interval * float8 '1000', current_setting('statement_timeout')::interval * float8 '750'))::int::text END, true)
@@ -139,6 +140,8 @@ coalesce({1}.lease_until, {1}.due_at)
 -- part: other_id
 ({1}.metadata LIKE '%"watermill-inbox-delivered":"%"generated_id_":true%' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"inner_id_":%')
 
+-- Restores the planner settings that use_indexes has changed.
+--
 -- Arguments: $1 the previous settings, as use_indexes returned them. The result is ignored.
 -- mark_processed_one_restoring in fence.sql repeats this list.
 -- name: restore_settings

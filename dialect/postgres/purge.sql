@@ -8,7 +8,7 @@
 --   $2  maximum number of rows
 --   $3  time of the cursor; 0 or less selects the start
 --
--- A statement named oldest_… returns the time of the oldest deletable row, if there is one. Its first
+-- A statement named find_oldest_… returns the time of the oldest deletable row, if there is one. Its first
 -- arguments are $1 the cutoff and $2 the time of the cursor.
 --
 -- Rows are deleted by physical location. The location is the pair (tableoid, ctid), because users may
@@ -51,6 +51,7 @@ WHERE m.ctid = o.place AND m.tableoid = o.part
 USING json_to_recordset($1::text::json) AS m(consumer text, id text, tenant_id text, idempotency_key text, digest bigint)
 WHERE o.consumer = ANY (ARRAY[{1}]) AND o.message_id BETWEEN m.id AND m.id
 
+-- Returns the current time.
 -- name: read_clock
 SELECT {micros now()};
 
@@ -85,7 +86,8 @@ WITH failed AS (
       AND (SELECT count(*) FROM inbox_stored AS r WHERE r.consumer = {retry_queue o.consumer} AND r.message_id = o.message_id) = 0)
 DELETE FROM inbox_stored AS o {of_gone m.consumer} AND (o.stripped OR (o.state = 'dead' AND {same_message o})) IS TRUE;
 
--- Locks the dead rows that delete_related has left, and returns their sequence numbers. It has the same argument.
+-- Locks the dead rows that delete_related has left, and returns their sequence numbers. It has the same
+-- argument.
 -- name: lock_remaining_dead
 SELECT o.seq FROM json_to_recordset($1::text::json) AS m(consumer text, id text) CROSS JOIN LATERAL (
     SELECT s.seq FROM inbox_stored AS s, {by_index}
@@ -102,14 +104,14 @@ DELETE FROM inbox_stored AS o {of_gone {retry_queue m.consumer}} AND {same_messa
 SELECT consumer, message_id, metadata FROM inbox_stored AS u
 WHERE {failed u} AND {other_id u} = ANY (ARRAY[true]) AND {unhandled} IS TRUE ORDER BY {other_id u}, idempotency_key;
 
--- Locks a chunk of finished rows of inbox_stored that are not stripped, for strip and delete_expired. The
--- additional column is 1 if the message is canceled or erased and has an inbox row.
+-- Locks a chunk of finished rows of inbox_stored that are not stripped, for strip_stored_rows and
+-- delete_expired. The additional column is 1 if the message is canceled or erased and has an inbox row.
 --
 -- Arguments: $4 sequence number of the cursor, $5 state.
 -- name: lock_expired_stored
 {lock_stored_where true};
 
--- Like lock_stored, for the consumers in $6, a JSON array.
+-- Like lock_expired_stored, for the consumers in $6, a JSON array.
 -- name: lock_expired_stored_of
 {lock_stored_where {is_listed $6}};
 
@@ -127,7 +129,8 @@ ORDER BY o.finished_at, o.seq LIMIT $2::bigint FOR UPDATE OF o SKIP LOCKED
 -- part: inbox_rows
 (SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 
--- Removes the content of rows that must keep recording a cancellation or an erasure. delete_related deletes them.
+-- Removes the content of rows that must keep recording a cancellation or an erasure. delete_related
+-- deletes them.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: strip_stored_rows
@@ -135,6 +138,8 @@ UPDATE inbox_stored
 SET payload = '', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, last_error = NULL, stripped = true
 WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));
 
+-- Deletes rows of inbox_stored that lock_expired_stored has locked.
+--
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: delete_expired
 DELETE FROM inbox_stored WHERE seq = ANY (ARRAY(SELECT r::text::bigint FROM json_array_elements($1::text::json) AS r));
@@ -151,6 +156,7 @@ WITH old AS MATERIALIZED (
 )
 {delete_old inbox_stored} RETURNING {micros m.finished_at}, m.seq;
 
+-- Deletes a chunk of failure records, by the time of the last failure.
 -- name: purge_failures
 WITH old AS MATERIALIZED (
     SELECT tableoid AS part, ctid AS place FROM inbox_failures WHERE last_failed_at >= {cursor $3} AND last_failed_at < {time $1}
@@ -158,6 +164,8 @@ WITH old AS MATERIALIZED (
 )
 {delete_old inbox_failures} RETURNING {micros m.last_failed_at}, 0;
 
+-- Deletes a chunk of finished outbox rows.
+--
 -- Arguments: $4 sequence number of the cursor, $5 state.
 -- name: purge_outbox_rows
 WITH old AS MATERIALIZED (
@@ -167,6 +175,8 @@ WITH old AS MATERIALIZED (
 )
 {delete_old outbox_messages} RETURNING {micros m.finished_at}, m.seq;
 
+-- Deletes a chunk of recorded attempts.
+--
 -- Arguments: $4 box.
 -- name: purge_attempts
 WITH old AS MATERIALIZED (
@@ -192,14 +202,14 @@ WITH latest AS MATERIALIZED (
 )
 {delete_old inbox_schema_activity} RETURNING {micros m.minute_at}, 0;
 
--- Examines 1,000 expired inbox rows.
+-- Returns the time of the oldest deletable inbox row. It examines 1,000 expired rows.
 -- name: find_oldest_inbox_row
 SELECT {micros h.recorded_at} FROM (
     SELECT recorded_at, consumer, message_id, idempotency_key FROM inbox_messages
     WHERE state = 'p' AND recorded_at >= {cursor $2} AND recorded_at < {time $1} ORDER BY recorded_at LIMIT 1000) AS h
 WHERE {key_unneeded} AND {not_stored_formerly} ORDER BY h.recorded_at LIMIT 1;
 
--- Stripped rows are ignored.
+-- Returns the finish time of the oldest expired row of inbox_stored. Stripped rows are ignored.
 --
 -- Arguments: $3 state.
 -- name: find_oldest_stored
@@ -214,10 +224,13 @@ SELECT {micros o.finished_at} FROM (
     WHERE state = $3::text AND stripped = false AND finished_at >= {cursor $2} AND finished_at < {time $1} ORDER BY finished_at LIMIT 1000) AS o
 WHERE {is_listed $4} ORDER BY o.finished_at LIMIT 1;
 
+-- Returns the time of the oldest expired failure record.
 -- name: find_oldest_failure
 SELECT {micros last_failed_at} FROM inbox_failures WHERE last_failed_at >= {cursor $2} AND last_failed_at < {time $1}
 ORDER BY last_failed_at LIMIT 1;
 
+-- Returns the finish time of the oldest expired outbox row.
+--
 -- Arguments: $3 state.
 -- name: find_oldest_outbox_row
 SELECT {micros finished_at} FROM outbox_messages

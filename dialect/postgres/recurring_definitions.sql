@@ -10,7 +10,7 @@ FROM outbox_messages_recurring WHERE schedule = $1::text ORDER BY name;
 
 -- Stores or replaces the schedule's definition in one service.
 --
--- Further arguments: the columns that definitions returns.
+-- Further arguments: the columns that list_definitions returns.
 -- name: write_definition
 INSERT INTO outbox_messages_recurring (schedule, name, cron, zone_hash, topic_hash, payload_hash, since, metadata_hash, new_service, program)
 VALUES ($1::text, $2::text, $3::text, $4::text, $5::text, $6::text, 'epoch'::timestamptz + $7::bigint * interval '1 microsecond',

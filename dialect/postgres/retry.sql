@@ -74,7 +74,7 @@ RETURNING seq;
 -- name: find_key_head
 {head};
 
--- The body of postponed. If the first row in the main queue is scheduled and has never been claimed,
+-- The body of find_key_head. If the first row in the main queue is scheduled and has never been claimed,
 -- that queue blocks no message from a broker.
 -- part: head
 SELECT message_id FROM (
@@ -95,9 +95,9 @@ SELECT seq FROM inbox_stored, {by_index}
 WHERE consumer = $1::text AND {1} AND topic = $3::text AND state IN ('accepted', 'leased')
 ORDER BY ordering_key, seq
 
--- Like postponed, but returns '' instead of no row. The second column reports whether the retry queue
--- has rows of the topic that were stored with other ordering settings. If $2 is the topic's key, these
--- are the rows with any other key. Otherwise they are the rows with the topic's key.
+-- Like find_key_head, but returns '' instead of no row. The second column reports whether the retry queue
+-- has rows of the topic that were stored with other ordering settings. If $2 is the topic's key, these are
+-- the rows with any other key. Otherwise they are the rows with the topic's key.
 --
 -- Arguments: $1 retry queue name, $2 ordering key, $3 topic, $4 the topic's ordering key.
 -- name: find_topic_head

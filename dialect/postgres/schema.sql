@@ -1,5 +1,6 @@
 -- Statements that check the library's tables at startup, for PostgreSQL.
 
+-- Returns the schema version, or NULL if none is stored.
 -- name: read_schema_version
 SELECT max(version) FROM inbox_schema;
 

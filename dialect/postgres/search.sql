@@ -23,6 +23,7 @@ coalesce(o.topic, ''), coalesce(o.message_id, ''), coalesce(o.state, ''), coales
 SELECT g.seq, coalesce(o.consumer, ''), {contents}
 {within_bytes inbox_stored};
 
+-- Like read_inbox_contents, for the outbox. The queue name is empty.
 -- name: read_outbox_contents
 SELECT g.seq, '', {contents}
 {within_bytes outbox_messages};
@@ -46,6 +47,7 @@ SELECT o.seq, o.consumer, o.topic, o.message_id,
        {progress NOT o.stripped}
 FROM (SELECT * FROM inbox_stored WHERE seq < $1::bigint ORDER BY seq DESC LIMIT $2::int) AS o ORDER BY o.seq DESC;
 
+-- Like list_inbox_newest, for the outbox.
 -- name: list_outbox_newest
 SELECT o.seq, '', o.topic, o.message_id, o.state, {progress true}
 FROM outbox_messages AS o WHERE o.seq < $1::bigint ORDER BY o.seq DESC LIMIT $2::int;

@@ -25,6 +25,7 @@ WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint
                     ELSE e.seq < o.seq OR e.state = 'leased' OR o.attempt = 0 AND o.due_at > e.due_at END
         {inbox_head {other_queue o.consumer}}));
 
+-- Like list_inbox_blocked, for the outbox.
 -- name: list_outbox_blocked
 SELECT o.seq FROM outbox_messages AS o
 WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) AND (SELECT e.seq {outbox_head}) < o.seq;
@@ -42,6 +43,8 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
 -- name: list_inbox_page
 {select_stored} FROM inbox_stored AS o WHERE o.seq > $1::bigint ORDER BY o.seq LIMIT $2::int;
 
+-- Returns the given stored messages in sequence order, with the columns of list_inbox_page.
+--
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: list_inbox_by_number
 {select_stored} FROM inbox_stored AS o WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($1::text::json)::bigint)) ORDER BY o.seq;

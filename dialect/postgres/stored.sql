@@ -33,9 +33,8 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('inbox_stored', 's
 --   $3  consumer
 --   $4  the concatenated payloads, as in outbox.sql
 --
--- The inbox row is inserted first, with the same lock wait as in the begin statement of inbox.sql.
--- The NOT EXISTS conditions avoid waiting for an existing inbox row, which stays locked while its
--- handler runs.
+-- The inbox row is inserted first, with the same lock wait as in insert_inbox_row in inbox.sql. The NOT
+-- EXISTS conditions avoid waiting for an existing inbox row, which stays locked while its handler runs.
 -- name: append_binary
 WITH {bound}, numbered AS MATERIALIZED (
     SELECT coalesce(g.seq, nextval((SELECT pg_get_serial_sequence('inbox_stored', 'seq'))::regclass)) AS number,
@@ -114,10 +113,10 @@ ON CONFLICT (consumer, message_id) DO UPDATE
     WHERE o.state IN ('processed', 'canceled')
     RETURNING o.seq, o.message_id, o.due_at
 
--- Deletes inbox rows whose lease has expired and that have the ID or idempotency key of one of the
--- given messages. Such a row was left by an unfinished delivery in leased mode. The next append can
--- then accept the message. Rows that another transaction has locked are skipped. This statement
--- runs before find, with the same arguments.
+-- Deletes inbox rows whose lease has expired and that have the ID or idempotency key of one of the given
+-- messages. Such a row was left by an unfinished delivery in leased mode. The next append can then accept
+-- the message. Rows that another transaction has locked are skipped. This statement runs before
+-- find_duplicates, with the same arguments.
 --
 -- Arguments:
 --   $1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
@@ -245,7 +244,7 @@ AND (($12::text = '' OR {1}.topic = $12::text OR {any_topic {1}}) IS TRUE)
 --
 -- The columns digest, must_run and lease_expired follow the row's others. If the claim has taken over an
 -- expired lease, the last is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows
--- it is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
+-- it is 0 or NULL.
 --
 -- MySQL and SQLite have claim_bounded instead, which has neither $13 nor the last column.
 -- name: claim_marked
@@ -291,7 +290,8 @@ WITH found AS MATERIALIZED (
 ), claimed AS ({lease_where o.seq = (SELECT seq FROM found WHERE NOT more)})
 SELECT CASE WHEN more THEN '+' END, claimed.*, NULL::bigint FROM found LEFT JOIN claimed ON true;
 
--- See claimable in outbox.sql. $3 is the queue name. The library does not use it for a retry queue.
+-- See has_claimable_rows in outbox.sql. $3 is the queue name. The library does not use it for a retry
+-- queue.
 -- name: has_claimable_rows
 SELECT CASE WHEN current_setting('transaction_isolation') = 'serializable' THEN true ELSE (SELECT count(*) >= 32 OR bool_or(free) IS TRUE FROM (
     ({due_where o.consumer = (SELECT $3::text) AND o.due_at >= (SELECT {earliest $1})} LIMIT 1)
@@ -461,7 +461,7 @@ RETURNING seq;
 --
 -- Arguments: $1 JSON array of {seq, lease_token, delay, error}.
 --
--- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
+-- Unlike reject_claims in outbox.sql, this statement never marks a row as dead. The middleware around the
 -- handler enforces the attempt limit.
 -- name: reject_claims
 WITH g AS MATERIALIZED (
@@ -486,7 +486,7 @@ WITH dead AS NOT MATERIALIZED (
     WHERE o.consumer = $2::text AND o.state BETWEEN 'dead' AND 'dead' AND {failed o} ORDER BY o.state, o.seq
 ), {stats SELECT due_at FROM inbox_stored AS o WHERE consumer = $2::text AND state = 'accepted' AND {open_keyed o} ORDER BY {free_at o} LIMIT 1};
 
--- The body of stats. {1} selects the earliest due time of the rows with an ordering key.
+-- The body of count_backlog. {1} selects the earliest due time of the rows with an ordering key.
 -- part: stats
 free AS MATERIALIZED (
     SELECT due_at FROM inbox_stored

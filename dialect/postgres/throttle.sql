@@ -40,7 +40,7 @@ SELECT used, started_at, spare_workers, last_tenant, limit_name, limited_at, (da
        concat({use_indexes}, set_config('idle_in_transaction_session_timeout', '5s', true))
 FROM (SELECT * FROM found UNION ALL SELECT * FROM created) AS locked;
 
--- Updates the locked row of the consumer $1. The other arguments are the first columns of lock.
+-- Updates the locked row of the consumer $1. The other arguments are the first columns of lock_throttle.
 -- name: save_throttle
 UPDATE inbox_stored_throttles
 SET used = $2::float8, started_at = $3::bigint, spare_workers = $4::int, last_tenant = $5::text, limit_name = $6::text, limited_at = $7::bigint
@@ -50,6 +50,8 @@ WHERE ctid = (SELECT t.ctid {consumer_row}) AND (consumer = $1::text) IS TRUE;
 -- name: list_rates
 SELECT r.* FROM json_array_elements_text($2::text::json) AS g(tenant), LATERAL (SELECT r.tenant_id, r.used, r.started_at {rate_row}) AS r;
 
+-- Inserts or updates the rates of a consumer's tenants.
+--
 -- Arguments: $1 consumer, $2 current time, $3 JSON array of {tenant, used, expires}.
 -- name: save_rates
 WITH given AS MATERIALIZED (
@@ -70,9 +72,10 @@ DELETE FROM inbox_stored_rates WHERE consumer = $1::text AND tenant_id = ANY (AR
 
 -- In the remaining statements, $1 is a queue and $2 is the current time.
 --
--- A mark is a due time and a sequence number. A statement NAME_marked skips the rows before its marks, and with
--- them the index entries that an old snapshot retains; see router/throttle/marks.go. The due time 0 skips nothing.
--- MySQL and SQLite have tenants, newest, oldest and heads instead, which neither take nor return marks.
+-- A mark is a due time and a sequence number. A statement NAME_marked skips the rows before its marks, and
+-- with them the index entries that an old snapshot retains; see router/throttle/marks.go. The due time 0
+-- skips nothing. MySQL and SQLite have list_tenants, list_newest, list_oldest and list_heads instead,
+-- which neither take nor return marks.
 
 -- part: at
 ('epoch'::timestamptz + {1}::bigint * interval '1 microsecond')
@@ -101,8 +104,9 @@ coalesce(o.ordering_key, '')
 -- part: head_of
 AND e.state IN ('accepted', 'leased') AND e.ordering_key BETWEEN {1} AND {1} ORDER BY e.ordering_key, e.seq LIMIT 1
 
--- Whether no other row blocks the ordering key of the unclaimed row o; see and_in_order in stored.sql.
--- It ignores marks, so that no row is overtaken. It reads backward, so that a blocked row passes no finished rows.
+-- Whether no other row blocks the ordering key of the unclaimed row o; see and_in_order in stored.sql. It
+-- ignores marks, so that no row is overtaken. It reads backward, so that a blocked row passes no finished
+-- rows.
 -- part: is_first
 (o.ordering_key IS NULL
  OR (SELECT true FROM inbox_stored AS e
@@ -122,7 +126,8 @@ SELECT l.* FROM (VALUES ($1::text), ({other_queue $1::text})) AS q(name), LATERA
     {select_lease}
     WHERE o.consumer = q.name AND o.state = 'leased' AND o.finished_at IS NULL AND length(o.tenant_id) >= 0 ORDER BY o.tenant_id OFFSET 0) AS l;
 
--- Like leases, but returns only the rows in the JSON array $3, and those whose lease ends after $4 unless that is NULL.
+-- Like list_leases, but returns only the rows in the JSON array $3, and those whose lease ends after $4
+-- unless that is NULL.
 -- name: list_leases_marked
 {select_lease} WHERE o.seq = ANY (ARRAY(SELECT json_array_elements_text($3::text::json)::bigint))
   AND (o.consumer IN ($1::text, {other_queue $1::text}) AND o.state = 'leased' AND (o.lease_until > {at $4}) IS NOT TRUE) IS TRUE
@@ -135,11 +140,13 @@ SELECT l.* FROM (VALUES ($1::text), ({other_queue $1::text})) AS q(name), LATERA
 -- part: select_lease
 SELECT o.seq, o.tenant_id, o.lease_owner, o.consumer = $1::text AND o.lease_until < {at $2} FROM inbox_stored AS o
 
--- Returns the first $4 tenants with unclaimed rows, in order. The second column is false if none of a tenant's rows
--- is due, or if it has at most 16 rows and the due rows are blocked. The mark of the tenant's first row follows.
+-- Returns the first $4 tenants with unclaimed rows, in order. The second column is false if none of a
+-- tenant's rows is due, or if it has at most 16 rows and the due rows are blocked. The mark of the
+-- tenant's first row follows.
 --
--- $3 is a JSON array of consecutive ranges of tenants; see tenantRange in package throttle. Sorting the result
--- would read all ranges, so it relies on their order. For the statement tenants, $3 is the first name to list.
+-- $3 is a JSON array of consecutive ranges of tenants; see tenantRange in package throttle. Sorting the
+-- result would read all ranges, so it relies on their order. For the statement list_tenants, $3 is the
+-- first name to list.
 -- name: list_tenants_marked
 SELECT w.tenant_id, w.due_at <= {at $2} AND (w.ordering_key IS NULL OR (m.ready AND m.seq = w.seq) IS TRUE
     OR (SELECT true {from_first} ORDER BY o.due_at, o.seq OFFSET 16 LIMIT 1) IS TRUE
@@ -163,8 +170,9 @@ SELECT o.tenant_id, o.due_at, o.seq, o.ordering_key {by_due} AND {1} ORDER BY o.
 -- part: next_tenant
 {first_row o.tenant_id > w.tenant_id AND o.due_at >= {marked_due m.others} AND {1}}
 
--- Returns the tenants of the $3 unclaimed rows that became due last, newest first, whether each row can start,
--- and its mark. $4 is the due time of a mark. If $5 is true, a tenant with over 16 rows is not checked, as in list_tenants_marked.
+-- Returns the tenants of the $3 unclaimed rows that became due last, newest first, whether each row can
+-- start, and its mark. $4 is the due time of a mark. If $5 is true, a tenant with over 16 rows is not
+-- checked, as in list_tenants_marked.
 -- name: list_newest_marked
 SELECT o.tenant_id, $5::boolean AND count(*) OVER (PARTITION BY o.tenant_id) > 16 OR {is_first}, {mark_of o} FROM (
     (SELECT seq, tenant_id, ordering_key, attempt, due_at FROM inbox_stored
@@ -176,9 +184,9 @@ SELECT o.tenant_id, $5::boolean AND count(*) OVER (PARTITION BY o.tenant_id) > 1
      ORDER BY {free_at k} DESC LIMIT $3::int)) AS o
 ORDER BY o.due_at DESC, o.seq DESC LIMIT $3::int;
 
--- Returns the $4 oldest due, unclaimed rows of the tenant $3, in order: sequence number, and whether the row can start.
--- $5 and $6 are the mark. At most $7 rows with an ordering key count as able to start, because each such check
--- passes the finished rows of its key.
+-- Returns the $4 oldest due, unclaimed rows of the tenant $3, in order: sequence number, and whether the
+-- row can start. $5 and $6 are the mark. At most $7 rows with an ordering key count as able to start,
+-- because each such check passes the finished rows of its key.
 -- name: list_oldest_marked
 WITH page AS MATERIALIZED (
     SELECT o.seq, o.ordering_key, o.attempt, o.due_at {by_due} AND o.tenant_id = $3::text
@@ -190,7 +198,8 @@ FROM page;
 -- Finds rows of the tenant $3 behind any number of blocked rows. It returns the $4 oldest due rows without an
 -- ordering key, and the first row of each of the $4 keys after $5, all by due time. $6 and $7 are the mark.
 --
--- Columns: sequence number, whether the row can start, ordering key, and the key's position from 1, or 0 without a key.
+-- Columns: sequence number, whether the row can start, ordering key, and the key's position from 1, or 0
+-- without a key.
 -- name: list_heads_marked
 WITH RECURSIVE walk(key, n) AS (
     SELECT $5::text COLLATE "C", 0

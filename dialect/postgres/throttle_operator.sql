@@ -1,5 +1,6 @@
 -- Statements that show throttled consumers and erase their tenants, for PostgreSQL. They need
--- migrations/optional/throttle.sql. Most databases lack it, so callers run available or installed first.
+-- migrations/optional/throttle.sql. Most databases lack it, so callers run is_readable or is_in_catalog
+-- first.
 
 -- Whether the table {1} exists and this role may read it. A query on a missing table would write an
 -- error to the server's log at every poll.
@@ -11,8 +12,9 @@ coalesce(has_table_privilege(to_regclass('{1}'), 'SELECT'), false)
 SELECT {readable inbox_stored_throttles} AND {readable inbox_stored_rates} AND count(DISTINCT relnamespace) = 1
 FROM pg_catalog.pg_class WHERE oid IN (to_regclass('inbox_stored'), to_regclass('inbox_stored_throttles'), to_regclass('inbox_stored_rates'));
 
--- Reports whether the catalog lists one of the tables, whatever the role's privileges. The second column is for a
--- database whose catalog hides tables from the role, and reports whether the throttle's indexes exist.
+-- Reports whether the catalog lists one of the tables, whatever the role's privileges. The second column
+-- is for a database whose catalog hides tables from the role, and reports whether the throttle's indexes
+-- exist.
 -- name: is_in_catalog
 SELECT count(*) > 0, false FROM pg_catalog.pg_class
 WHERE oid IN (to_regclass('inbox_stored_throttles'), to_regclass('inbox_stored_rates'))
@@ -36,6 +38,8 @@ ORDER BY consumer;
 -- name: clear_last_tenant
 UPDATE inbox_stored_throttles SET last_tenant = coalesce(nullif(last_tenant, $2::text), '') WHERE consumer = $1::text;
 
+-- Deletes a tenant's rate.
+--
 -- Arguments: $1 consumer, $2 tenant.
 -- name: delete_rate
 DELETE FROM inbox_stored_rates WHERE consumer = $1::text AND tenant_id = $2::text;

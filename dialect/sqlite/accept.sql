@@ -1,9 +1,5 @@
--- Statements for accepting a message whose ID has a dead row, for SQLite. The other statements
--- of Accept are in stored.sql.
+-- Statements for accepting a message whose ID has a dead row, for SQLite.
+-- The contracts are in ../postgres/accept.sql.
 
--- Records that an accepted message has taken the place of its dead duplicate, so that it cannot be
--- dropped as ignored.
---
--- Arguments: ?1 sequence number.
 -- name: inherit_must_run
 UPDATE inbox_stored SET must_run = 1 WHERE seq = ?1;

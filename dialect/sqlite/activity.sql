@@ -1,5 +1,5 @@
--- Statements for the message counts that the console shows, for SQLite. The PostgreSQL file
--- documents their arguments and results.
+-- Statements for the message counts that the console shows, for SQLite.
+-- The contracts are in ../postgres/activity.sql.
 
 -- WHERE true keeps ON CONFLICT from being parsed as a join condition.
 -- name: add_counts

@@ -1,5 +1,5 @@
--- Statements for the errors of each message's last attempts, for SQLite. The PostgreSQL file
--- documents their arguments and results.
+-- Statements for the errors of each message's last attempts, for SQLite.
+-- The contracts are in ../postgres/attempts.sql.
 
 -- The time of a new entry of the message {1}: its box, name and ID. The clock counts milliseconds,
 -- so the time is raised if necessary to keep the entries distinct and in order.
@@ -9,8 +9,8 @@ max({now}, coalesce((SELECT max(a.failed_at) + 1 FROM inbox_schema_attempts AS a
 -- name: lock_leased
 SELECT seq FROM inbox_stored WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased';
 
--- The two statements that add entries return every message, because trim needs no round trip here.
--- Their WHERE clause uses the last argument, which some drivers require.
+-- The two statements that add entries return every message, because trim_attempts needs no round trip
+-- here. Their WHERE clause uses the last argument, which some drivers require.
 -- name: insert_inbox_attempt
 INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
 SELECT 'inbox', ?1, ?2, {next_time 'inbox', ?1, ?2}, ?3, ?4, ?5 WHERE ?6 > 0

@@ -1,5 +1,5 @@
--- Reads of the backlog in inbox_stored, for SQLite. postgres/backlog.sql documents the arguments and
--- results.
+-- Reads of the backlog in inbox_stored, for SQLite.
+-- The contracts are in ../postgres/backlog.sql.
 
 -- name: count_queues
 SELECT g.key + 1,

@@ -1,15 +1,7 @@
 -- Statements that insert several inbox rows together, for SQLite.
+-- The contracts are in ../postgres/batch.sql.
 
--- Inserts the inbox rows of several messages, skipping each message whose ID or idempotency key
--- already has a row. Returns one row per inserted message: a JSON array that contains its ID, and
--- an empty string.
---
--- Arguments:
---   ?1  lock wait timeout (ignored, but must not be NULL)
---   ?2  consumer
---   ?3  JSON array of {n, id, tenant, key, digest}, where n is the message's position
---
--- Rows are inserted in order of n.
+-- It returns one row per inserted message: a JSON array that contains its ID, and an empty string.
 -- name: insert_inbox_rows
 INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key, digest)
 SELECT ?2, value ->> 'id', value ->> 'tenant', value ->> 'key', value ->> 'digest'
@@ -19,10 +11,6 @@ ORDER BY value ->> 'n'
 ON CONFLICT DO NOTHING
 RETURNING json_array(message_id), '';
 
--- For each message that insert_inbox_rows skipped, returns n and the result of find_inbox_row. A message
--- whose row no longer exists is omitted.
---
--- Arguments: ?1 consumer, ?2 JSON array of {n, id, tenant, key}, where n is the message's position.
 -- name: find_inbox_rows
 SELECT g.value ->> 'n', m.state, m.message_id, m.tenant_id, m.idempotency_key, m.digest
 FROM json_each(?2) AS g CROSS JOIN inbox_messages AS m

@@ -1,6 +1,7 @@
--- Statements that replay or give up a page of stored messages, for SQLite. postgres/bulk.sql documents
--- their arguments and results. No row locks are needed, because the transaction holds the database's
--- write lock.
+-- Statements that replay or give up a page of stored messages, for SQLite.
+-- The contracts are in ../postgres/bulk.sql.
+--
+-- No row locks are needed, because the transaction holds the database's write lock.
 
 -- Expands ?1, a JSON array of objects, into the table g, and joins the rows s of inbox_stored.
 -- part: records

@@ -1,21 +1,7 @@
 -- Console statements for SQLite.
---
--- Each list statement scans a limited number of rows after a cursor and then applies the topic and
--- error filters, so a filter that rarely matches does not lengthen the scan. If the scan reaches
--- the limit, the statement returns an extra row with an empty state, which holds the cursor of the
--- last scanned row.
---
--- Times are passed as microseconds since 1970.
+-- The contracts are in ../postgres/console.sql.
 
--- Counts the messages in each queue of inbox_stored for the console. One statement covers all
--- queues, because the console polls it. Each count examines at most ?1 rows.
---
--- Returns the queue; the numbers of due, not yet due, and leased messages; the due time of the
--- oldest due message; and false, because no scan covers several counts here. A consumer that appears
--- only in inbox_messages gets a row with zero counts.
---
--- The console uses the second count only to learn whether count_inbox_delayed, which reads 1,000 rows, has
--- missed any. That count therefore stops at 1,001 messages without an ordering key.
+-- The last column is always false, because no scan covers several counts here.
 -- name: count_inbox_unfinished
 WITH RECURSIVE {queues}, taking(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
@@ -29,16 +15,10 @@ SELECT k.consumer, {count_inbox o.consumer = k.consumer AND o.state = 'accepted'
        {count_inbox o.consumer = k.consumer AND o.state = 'leased' LIMIT ?1}, {oldest_inbox k.consumer}, false
 FROM named AS k;
 
--- Counts the due, not yet due and leased outbox messages for the console. It returns one row with
--- the columns of count_inbox_unfinished, except for the queue name.
 -- name: count_outbox_unfinished
 SELECT {count_outbox o.state = 'pending' AND o.due_at <= {now} LIMIT ?1}, {count_outbox o.state = 'pending' AND o.due_at > {now} LIMIT ?1},
        {count_outbox o.state = 'leased' LIMIT ?1}, {oldest_outbox}, false;
 
--- For each queue, counts the messages that are not yet due. Returns the queue, the number of
--- scheduled messages (which have never failed), the number of retrying messages, and how many of
--- the retrying messages have no row in inbox_failures (0 for a retry queue). Per queue, it examines
--- up to ?1 messages with an ordering key and up to ?1 without.
 -- name: count_inbox_delayed
 WITH RECURSIVE {queues}, counted AS MATERIALIZED (
     SELECT k.name, (SELECT json_array(count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0),
@@ -53,9 +33,6 @@ WITH RECURSIVE {queues}, counted AS MATERIALIZED (
 )
 SELECT name, n ->> 0, n ->> 1, n ->> 2 FROM counted;
 
--- Counts the outbox messages that are not yet due. It returns one row with the columns of
--- count_inbox_delayed: an empty consumer, the number of scheduled messages, the number of retrying
--- messages, and 0. The last column applies only to the inbox.
 -- name: count_outbox_delayed
 SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE rejections > 0), 0 FROM (
     SELECT * FROM (SELECT o.rejections FROM outbox_messages AS o WHERE o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at > CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -75,15 +52,6 @@ SELECT '', count(*) FILTER (WHERE rejections = 0), count(*) FILTER (WHERE reject
 -- part: finished_columns
 seq, topic, message_id, state, rejections, last_error, finished_at, erased_at, tenant_id
 
--- Lists processed or dead stored messages, newest first. The processed ones include the canceled ones,
--- and omit stripped rows, which have no content to search. It omits a dead message that has an inbox
--- row, because that message was processed or accepted later.
---
--- Returns the sequence number, consumer, topic, message ID, state, failed deliveries, last error,
--- finish time, lease expiry, whether the message was erased, and its tenant.
---
--- ?1 state, ?2 consumer or '', ?3 topic or '', ?4 error substring or '', ?5 minimum age in
--- microseconds, ?6 and ?7 cursor (time and sequence number), ?8 scan limit.
 -- name: list_inbox_finished
 WITH looked AS MATERIALIZED (
     {finished_before SELECT consumer, idempotency_key, digest, {finished_columns} FROM inbox_stored WHERE state = ?1 AND stripped = 0}
@@ -99,17 +67,7 @@ UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', finished_at, NULL, false, '' FROM looked ORDER BY finished_at DESC, seq DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, seq DESC;
 
--- Lists unfinished stored messages, earliest due time first. It scans each queue separately, to use
--- the index on the due time. In each queue, it examines at most 10,000 running messages without an
--- ordering key.
---
--- Returns the columns of list_inbox_finished, with the due time instead of the finish time. A retrying
--- message that has a row in inbox_failures is returned with the state 'recorded' instead of its
--- stored state, 'accepted'.
---
--- ?1 state, ?2 consumer or '', ?3 topic or '', ?4 error substring or '', ?5 true for messages that
--- are not yet due and false for due messages, ?6 and ?7 cursor (time and sequence number), ?8 scan
--- limit, ?9 name suffix of retry queues, or '' to skip them.
+-- In each queue, it examines at most 10,000 running messages without an ordering key.
 -- name: list_inbox_unfinished
 WITH RECURSIVE {queues}, looked AS MATERIALIZED (
     SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, o.last_error, o.due_at, o.lease_until, o.tenant_id
@@ -141,20 +99,12 @@ UNION ALL
 SELECT * FROM (SELECT seq, '', '', '', '', 0, '', due_at, NULL, false, '' FROM looked ORDER BY due_at, seq LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at, seq;
 
--- The rows s after the cursor that have an ordering key, in the order of list_inbox_unfinished and list_outbox_unfinished.
+-- The rows s after the cursor that have an ordering key, in the order of list_inbox_unfinished and
+-- list_outbox_unfinished.
 -- part: keyed_page
 s.state = ?1 AND {has_key s} AND s.due_at >= iif(?5 AND ?1 <> 'leased', max(?6, {now} + 1), ?6) AND (+s.due_at, s.seq) > (?6, ?7)
            AND s.due_at <= iif(?5 OR ?1 = 'leased', x'ff', {now}) ORDER BY s.due_at, s.seq
 
--- Lists the failure records of messages that are not processed, latest failure first.
---
--- Returns the columns of list_inbox_finished, with the time of the last failure instead of the finish
--- time. If the message is awaiting a retry in inbox_stored, its sequence number and tenant are returned,
--- and its due time instead of the lease expiry. Otherwise they are 0, '' and NULL.
---
--- ?1 consumer or '', ?2 topic or '', ?3 error substring or '', ?4 minimum age in microseconds, ?5
--- to ?7 cursor (time, consumer and message ID), ?8 scan limit.
---
 -- The unary plus leaves the index only one upper bound; see finished_before.
 -- name: list_inbox_failing
 WITH looked AS MATERIALIZED (
@@ -175,10 +125,6 @@ SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', last_failed_at, NU
  FROM looked ORDER BY last_failed_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?8 - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
--- Lists the inbox rows of messages processed in the last 24 hours, newest first. The columns are
--- those of list_inbox_finished, without a number, topic or error. The state is 'handled' or 'canceled'. A
--- cancellation or erasure is recorded in the stored message, which can be in either of the consumer's queues.
--- Arguments: ?1 consumer or '', ?2 to ?4 cursor (time, consumer and message ID), ?5 scan limit.
 -- name: list_inbox_processed
 WITH looked AS MATERIALIZED (
     SELECT consumer, message_id, recorded_at, tenant_id FROM inbox_messages {sorted}
@@ -197,9 +143,6 @@ SELECT * FROM (SELECT 0, consumer, '', message_id, '', 0, '', recorded_at, NULL,
  FROM looked ORDER BY recorded_at DESC, consumer DESC, message_id DESC LIMIT 1 OFFSET ?5 - 1)
 ORDER BY at DESC, consumer DESC, message_id DESC;
 
--- Returns one stored message in any state. Arguments: ?1 sequence number, ?2 whether to include the
--- payload. A stripped row has no finish time here, because it may only record the erasure of a message
--- that was never stored.
 -- name: read_inbox_message
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        o.due_at, o.lease_until, o.erased_at IS NOT NULL,
@@ -208,9 +151,6 @@ SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce
        iif(o.stripped, NULL, o.finished_at), length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END
 FROM inbox_stored AS o WHERE o.seq = ?1;
 
--- Lists dead, or published and canceled, outbox messages, newest first. The statements list_outbox_finished,
--- list_outbox_unfinished and read_outbox_message have the same arguments and columns as their inbox_ counterparts. The
--- consumer column is empty, because outbox messages have no consumer.
 -- name: list_outbox_finished
 WITH looked AS MATERIALIZED (
     {finished_before SELECT {finished_columns} FROM outbox_messages WHERE state = ?1}
@@ -259,7 +199,6 @@ SELECT o.seq, '', o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_
        o.finished_at, length(CAST(o.payload AS BLOB)), CASE WHEN ?2 THEN o.payload END
 FROM outbox_messages AS o WHERE o.seq = ?1;
 
--- Returns the highest sequence number in inbox_stored, or 0 if the table is empty.
 -- name: read_inbox_last_number
 SELECT coalesce(max(seq), 0) FROM inbox_stored;
 
@@ -278,13 +217,6 @@ CASE WHEN typeof(o.payload) = 'blob' THEN length(o.payload) ELSE length(CAST(o.p
 o.topic, o.message_id, {payload_size}, {preview_fits},
        CASE WHEN {preview_fits} THEN substr(CAST(o.payload AS BLOB), 1, ?2) END, CASE WHEN ?4 AND {preview_fits} THEN o.metadata ELSE '' END
 
--- Returns the beginning of the payloads of some stored messages, for the previews in a list.
---
--- Columns: sequence number, consumer, topic, message ID, payload size, whether the message is within
--- the size limit, payload and metadata. The last two are empty if it is not within the limit.
---
--- ?1 JSON array of sequence numbers, ?2 number of payload bytes to return, ?3 size limit in bytes,
--- ?4 whether to return the metadata, which must then be within the size limit too.
 -- name: read_inbox_previews
 SELECT o.seq, o.consumer, {preview}
 FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o WHERE {seq o} = g.value;
@@ -293,6 +225,5 @@ FROM json_each(?1) AS g CROSS JOIN inbox_stored AS o WHERE {seq o} = g.value;
 SELECT o.seq, '', {preview}
 FROM json_each(?1) AS g CROSS JOIN outbox_messages AS o WHERE {seq o} = g.value;
 
--- Returns the first topic of the outbox that does not sort before ?1.
 -- name: find_next_outbox_topic
 SELECT topic FROM outbox_messages WHERE topic >= ?1 ORDER BY topic LIMIT 1;

@@ -1,8 +1,7 @@
 -- Statements that inspect the database's configuration, for SQLite.
+-- The contracts are in ../postgres/database.sql.
 
--- Checks for known configuration problems. Returns one row for each problem found that does not
--- prevent startup but can lose messages later. The columns are the check name, the cause and the
--- remedy. The router logs these rows at startup, and `watermill-inbox check` prints them.
+-- It returns the problems that do not prevent startup but can lose messages later.
 -- name: list_warnings
 SELECT 'durability',
        'synchronous is NORMAL in WAL mode: a power failure can lose the committed work of messages that were already acked',

@@ -1,22 +1,6 @@
--- Statements that return the errors of failed messages, most recent first, for SQLite. Times are
--- microseconds since the Unix epoch.
---
--- Each statement reads a limited number of rows and then filters them, so it can miss matching
--- failures. If it reaches the limit, it reports this with an extra row whose error is NULL.
+-- Statements that return the errors of failed messages, most recent first, for SQLite.
+-- The contracts are in ../postgres/failures.sql.
 
--- Returns the last errors of dead inbox messages. A dead message is omitted if its duplicate has a
--- row in inbox_messages, which means that a later delivery of it was processed, was accepted or is
--- being handled.
---
--- Columns: sequence number, consumer, topic, message ID, error, first failure time and last failure
--- time. Both times are the time when the message became dead.
---
--- Arguments:
---   ?1  consumer, or '' for any
---   ?2  topic, or '' for any
---   ?3  substring of the last error, or '' for any
---   ?4  minimum time since the message became dead, in microseconds
---   ?5  maximum number of rows to examine
 -- name: list_dead_errors
 WITH looked AS MATERIALIZED (
     SELECT seq, consumer, topic, message_id, tenant_id, idempotency_key, digest, last_error, finished_at FROM inbox_stored
@@ -31,16 +15,6 @@ UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM looked) >= ?5
 ORDER BY at DESC, 1;
 
--- Returns the last errors of inbox messages that are not processed, and have a failure record or an
--- expired lease. The columns are those of list_dead_errors, with sequence number 0 and the actual times of
--- the first and last failure. The rows are unordered, and a message can have two.
---
--- Arguments:
---   ?1  consumer, or '' for any
---   ?2  topic, or '' for any
---   ?3  substring of the last error, or '' for any
---   ?4  minimum time since the last failure, in microseconds
---   ?5  maximum number of rows to examine, applied separately to failure records and expired leases
 -- name: list_failing_errors
 WITH failing AS MATERIALIZED (
     SELECT consumer, topic, message_id, last_error, first_failed_at, last_failed_at FROM inbox_failures
@@ -57,27 +31,16 @@ WHERE (?1 = '' OR o.consumer = ?1) AND (?2 = '' OR o.topic = ?2) AND (?3 = '' OR
 UNION ALL
 SELECT 0, '', '', '', NULL, NULL, NULL WHERE (SELECT count(*) FROM failing) >= ?5 OR (SELECT count(*) FROM expired) >= ?5;
 
--- The error to report for the row s, whose lease has expired. The text is that of delivery.ExpiredLeasesError.
 -- part: reported_error
 CASE WHEN {only_waited s} THEN 'the lease expired before the delivery finished; the process may have crashed (expired leases: ' || s.expired_leases || ')'
      ELSE s.last_error END
 
--- Whether the row {1} holds a broker's message that has never failed.
 -- part: only_waited
 ({1}.last_error IS NULL AND {is_retry_queue {1}.consumer})
 
--- Returns the sequence number and the number of expired leases of each given row that has had any.
---
--- Arguments: ?1 JSON array of sequence numbers.
 -- name: count_expired_leases
 SELECT seq, expired_leases FROM inbox_stored AS o WHERE {listed ?1} AND expired_leases IS NOT NULL;
 
--- Counts an expired lease, stores an error, ends the new lease and makes the row due after "delay"
--- microseconds. Only rows whose lease token is still current are affected. As after a nack, the row's
--- failure count grows, but no attempt is counted. A message that has only waited gets neither an error
--- nor a failure.
---
--- Arguments: ?1 JSON array of {seq, lease_token, delay, error}.
 -- name: back_off_expired_leases
 UPDATE inbox_stored AS o
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = CASE WHEN NOT {only_waited o} THEN g.value ->> 'error' END,
@@ -85,26 +48,6 @@ SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NU
     expired_leases = coalesce(o.expired_leases, 0) + 1, first_expired_at = coalesce(o.first_expired_at, {now}), last_expired_at = {now}
 {from_leases};
 
--- Returns the last errors of outbox messages that failed to publish and are dead or retrying.
---
--- Columns: sequence number, topic, message ID, error, whether the message is dead, and a time. For
--- a dead message, this is the time when it became dead. Otherwise it is the due time, capped at the
--- current time.
---
--- Arguments:
---   ?1  topic, or '' for any
---   ?2  substring of the last error, or '' for any
---   ?3  minimum age of the returned time, in microseconds, or 0 for any
---   ?4  maximum number of rows to examine
---
--- No index separates retrying rows from other unfinished rows, so the statement examines both. The
--- limit applies separately to dead rows, unclaimed rows without an ordering key, and unfinished
--- rows with an ordering key. If a limit is reached, the result includes an extra row with a NULL
--- error, which means that there may be more failures. Its dead column is true if the limit on dead
--- rows was reached, and false for the other limits.
---
--- An extra row with a NULL error and the sequence number 1 means that an unfinished row has been
--- attempted. Only such rows can have an outage error.
 -- name: list_publish_errors
 WITH dead AS MATERIALIZED (
     SELECT seq, topic, message_id, last_error, true AS dead, finished_at AS since, attempt FROM outbox_messages
@@ -130,9 +73,5 @@ WHERE EXISTS (SELECT 1 FROM free WHERE attempt > 0) OR EXISTS (SELECT 1 FROM key
    OR (SELECT seq FROM outbox_messages AS o WHERE {by_index o} AND state = 'leased' AND ordering_key IS NULL ORDER BY lease_until, seq LIMIT 1) IS NOT NULL
 ORDER BY at DESC, 1;
 
--- Moves the first failure of each of a consumer's messages forward by the length of a pause that ends
--- now, so that the pause does not count toward the message's grace period.
---
--- Arguments: ?1 consumer, ?2 start of the pause, in microseconds since the Unix epoch.
 -- name: extend_grace
 UPDATE inbox_failures SET first_failed_at = min({now}, first_failed_at + {now} - ?2) WHERE {selective consumer = ?1};

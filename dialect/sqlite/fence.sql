@@ -1,15 +1,10 @@
--- Statements that mark a message of the durable inbox (stored by Accept, then leased by a
--- subscriber) as processed or dead, for SQLite. The lease token acts as a
--- fencing token: a process that has lost its lease cannot change the message. A SQLite statement
--- writes only one table, so each operation has a second statement for inbox_messages.
+-- Statements that mark a message of the durable inbox (stored by Accept, then leased by a subscriber) as
+-- processed or dead, for SQLite.
+-- The contracts are in ../postgres/fence.sql.
+--
+-- A SQLite statement writes only one table, so each operation has a second statement for inbox_messages.
 
--- Marks accepted messages as processed, if their lease tokens are still current. Returns the
--- sequence numbers of the marked messages.
---
--- Arguments: ?1 JSON array of {seq, lease_token}.
---
--- This is the first statement of the handler's transaction, so a process whose lease has been taken
--- over cannot commit the handler's writes.
+-- It updates only inbox_stored, and returns only the sequence numbers.
 -- name: mark_processed
 UPDATE inbox_stored AS o
 SET state = 'processed', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
@@ -18,9 +13,8 @@ SET state = 'processed', finished_at = CAST(unixepoch('subsec') * 1000000 AS INT
 {from_leases}
 RETURNING seq;
 
--- Marks rows of inbox_messages as processed, and returns their message IDs. It runs with the same
--- argument after the fence statement, which has marked the same messages as processed in
--- inbox_stored.
+-- Marks rows of inbox_messages as processed, and returns their message IDs. It runs with the same argument
+-- after mark_processed, which has marked the same messages as processed in inbox_stored.
 --
 -- Arguments: ?1 JSON array of {seq, lease_token}.
 -- name: mark_inbox_rows_processed
@@ -31,10 +25,7 @@ FROM (SELECT o.consumer, o.message_id FROM {elements ?1} AS g CROSS JOIN inbox_s
 WHERE m.consumer = o.consumer AND {selective m.message_id = o.message_id} AND m.state = 'a'
 RETURNING message_id;
 
--- Marks an accepted message as dead and returns its sequence number. It returns no row if the lease
--- token is no longer current.
---
--- Arguments: ?1 sequence number, ?2 lease token, ?3 error text, ?4 number of failed deliveries.
+-- It leaves the inbox row to delete_inbox_row_of_dead.
 -- name: mark_claimed_dead
 UPDATE inbox_stored
 SET state = 'dead', must_run = 1, finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER), last_error = ?3, rejections = ?4,
@@ -58,10 +49,6 @@ WHERE (consumer, message_id) = (SELECT consumer, message_id FROM inbox_stored WH
   AND state = 'a'
 RETURNING message_id;
 
--- Records that the delivery of a claimed message has started, by removing a suffix from its lease
--- owner. Returns the sequence number, or no row if the lease token is no longer current.
---
--- Arguments: ?1 sequence number, ?2 lease token, ?3 suffix.
 -- name: mark_started
 UPDATE inbox_stored SET lease_owner = replace(lease_owner, ?3, '')
 WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'

@@ -1,4 +1,5 @@
--- Statements for hook records, for SQLite. The PostgreSQL file describes them.
+-- Statements for hook records, for SQLite.
+-- The contracts are in ../postgres/hook_records.sql.
 
 -- name: read_hook_records
 SELECT g.value ->> 'n', m.hook_skipped IS NOT TRUE, m.had_success IS TRUE FROM json_each(?1) AS g

@@ -1,16 +1,6 @@
--- Statements that erase the data of inbox messages, for SQLite. Erasing also uses the
--- statements of inbox_cancel.sql and find.sql.
---
--- No index starts with the tenant, so the scan statements read a table in pages. The first three return
--- every row of a page with these columns: sequence number or 0, consumer or queue name, message ID,
--- and 1 if the row belongs to the tenant $1. A row without a tenant has the tenant of its inbox row.
+-- Statements that erase the data of inbox messages, for SQLite.
+-- The contracts are in ../postgres/inbox_erase.sql.
 
--- Further arguments: ?2 sequence number after which the page starts, ?3 page size.
---
--- A fifth column holds the metadata of an unfinished or dead row that has neither a tenant nor an
--- inbox row, and is otherwise NULL. A sixth says whether the row has an idempotency key.
--- A row that is stripped and erased is not selected, so that a repeated erasure does not visit it.
--- Another tenant's dead row is selected if the inbox row is the tenant's. It must make room for a stripped row.
 -- name: scan_messages
 SELECT o.seq, o.consumer, o.message_id,
        CASE WHEN o.stripped AND o.erased_at IS NOT NULL AND o.digest IS NULL THEN 0
@@ -22,14 +12,12 @@ SELECT o.seq, o.consumer, o.message_id,
        o.idempotency_key IS NOT NULL
 FROM inbox_stored AS o WHERE {seq o} > ?2 ORDER BY o.seq LIMIT ?3;
 
--- Further arguments: ?2 consumer and ?3 message ID after which the page starts, ?4 page size.
 -- name: scan_failures
 SELECT 0, f.consumer, f.message_id,
        (SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = f.consumer AND m.message_id = f.message_id AND m.tenant_id = ?1)
 FROM inbox_failures AS f WHERE (f.consumer, f.message_id) > (?2, ?3)
 ORDER BY f.consumer, f.message_id LIMIT ?4;
 
--- Returns one row per message. The arguments are those of scan_failures.
 -- name: scan_attempts
 SELECT 0, a.name, a.message_id,
        max(CASE WHEN coalesce(nullif(a.tenant_id, ''), (
@@ -37,16 +25,11 @@ SELECT 0, a.name, a.message_id,
 FROM inbox_schema_attempts AS a WHERE a.box = 'inbox' AND (a.name, a.message_id) > (?2, ?3)
 GROUP BY a.box, a.name, a.message_id ORDER BY a.box, a.name, a.message_id LIMIT ?4;
 
--- Returns a page of inbox rows. Columns: consumer, message ID, the tenant if the message is
--- processed or else NULL, and whether the row has a digest.
---
--- Arguments: ?1 consumer and ?2 message ID after which the page starts, ?3 page size.
 -- name: scan_processed
 SELECT m.consumer, m.message_id, CASE WHEN m.state = 'p' THEN m.tenant_id END, m.digest IS NOT NULL
 FROM inbox_messages AS m WHERE (m.consumer, m.message_id) > (?1, ?2)
 ORDER BY m.consumer, m.message_id LIMIT ?3;
 
--- Returns the distinct consumers of inbox_messages.
 -- name: list_inbox_consumers
 WITH RECURSIVE taking(consumer) AS (
     SELECT min(consumer) FROM inbox_messages
@@ -55,10 +38,6 @@ WITH RECURSIVE taking(consumer) AS (
 )
 SELECT consumer FROM taking WHERE consumer IS NOT NULL;
 
--- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
--- statements in find.sql, it skips from one consumer to the next in the index.
---
--- Arguments: ?1 message ID.
 -- name: count_attempts
 WITH RECURSIVE names(name) AS (
     SELECT min(name) FROM inbox_schema_attempts WHERE box = 'inbox'
@@ -69,20 +48,13 @@ SELECT a.name, a.tenant_id, count(*)
 FROM names AS k CROSS JOIN inbox_schema_attempts AS a ON a.box = 'inbox' AND a.name = k.name AND a.message_id = ?1
 GROUP BY a.name, a.tenant_id;
 
--- Deletes the recorded attempts of a message, except those of other tenants.
---
--- Arguments: ?1 consumer, ?2 message ID, ?3 tenant, or '' for any.
 -- name: delete_attempts
 DELETE FROM inbox_schema_attempts
 WHERE box = 'inbox' AND name = ?1 AND {selective message_id = ?2} AND (length(?3) = 0 OR tenant_id IN ('', ?3));
 
--- Like delete_attempts, but deletes only the attempts whose tenant is exactly ?3.
 -- name: delete_tenant_attempts
 DELETE FROM inbox_schema_attempts WHERE box = 'inbox' AND name = ?1 AND {selective message_id = ?2} AND tenant_id = ?3;
 
--- Removes the data of a locked row that is processed or canceled.
---
--- Arguments: ?1 sequence number, ?2 the editor's line for the original of an edited message, or NULL.
 -- name: erase_stored_row
 UPDATE inbox_stored SET {erased}, last_error = ?2 WHERE seq = ?1;
 
@@ -90,10 +62,6 @@ UPDATE inbox_stored SET {erased}, last_error = ?2 WHERE seq = ?1;
 payload = x'', metadata = '{}', content_type = NULL, source = NULL, ordering_key = NULL, erased_at = {now},
     digest = NULL, expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 
--- Inserts a stripped, erased row for each listed message that is processed and has no row in its
--- consumer's main queue.
---
--- Arguments: ?1 JSON array of {consumer, id}.
 -- name: insert_stripped
 INSERT INTO inbox_stored (consumer, message_id, tenant_id, state, topic, payload, metadata, stripped, finished_at, erased_at)
 SELECT m.consumer, m.message_id, m.tenant_id, 'processed', '', x'', '{}', 1, {now}, {now}
@@ -101,10 +69,6 @@ FROM json_each(?1) AS g CROSS JOIN inbox_messages AS m ON m.consumer = g.value -
 WHERE m.state = 'p'
 ON CONFLICT (consumer, message_id) DO NOTHING;
 
--- Removes the digests from the inbox rows of the listed messages.
---
--- Arguments: ?1 JSON array of {consumer, id}.
---
 -- Like delete_inbox_rows_of_stored in bulk.sql, it finds its rows again by age.
 -- name: erase_digests
 UPDATE inbox_messages INDEXED BY inbox_messages_age SET digest = NULL
@@ -113,14 +77,8 @@ WHERE (recorded_at, rowid) IN (
     CROSS JOIN inbox_messages AS m ON m.consumer = g.value ->> 'consumer' AND {selective m.message_id = g.value ->> 'id'}
     WHERE m.digest IS NOT NULL);
 
--- Returns a row's payload, which identifies the copy of an outbox message.
---
--- Arguments: ?1 sequence number.
 -- name: read_payload
 SELECT payload FROM inbox_stored WHERE seq = ?1;
-
--- The remaining statements erase a page of messages; see inboxstore/operator_erase_page.go.
--- postgres/inbox_erase.sql documents their arguments and results.
 
 -- name: find_messages
 WITH RECURSIVE taking(consumer) AS (

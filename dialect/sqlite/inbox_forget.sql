@@ -1,5 +1,7 @@
--- Statements that delete one consumer's inbox rows, for SQLite. The PostgreSQL file documents their
--- arguments and results. A write transaction starts only after those of running handlers have ended.
+-- Statements that delete one consumer's inbox rows, for SQLite.
+-- The contracts are in ../postgres/inbox_forget.sql.
+--
+-- A write transaction starts only after those of running handlers have ended.
 
 -- name: list_rows_to_forget
 SELECT m.message_id, m.state, CAST(m.recorded_at AS INTEGER),
@@ -21,7 +23,8 @@ FROM inbox_stored AS o WHERE {listed ?1};
 -- name: delete_stored_rows
 DELETE FROM inbox_stored AS o WHERE {listed ?1};
 
--- Without the range and its estimates, statistics of an almost empty table would make a scan seem cheapest.
+-- Without the range and its estimates, statistics of an almost empty table would make a scan seem
+-- cheapest.
 -- name: delete_processed_inbox_rows
 WITH listed AS MATERIALIZED (SELECT value ->> 'id' AS id FROM json_each(?1))
 DELETE FROM inbox_messages

@@ -1,17 +1,16 @@
 -- Statements with which package migrate builds and drops indexes, for SQLite.
+-- The contracts are in ../postgres/indexes.sql.
 
 -- The indexes of migration 5. Package migrate replaces the comment with those in the migration's file.
 -- part: indexes
 (SELECT NULL AS tab, NULL AS name, NULL AS definition WHERE false /* migration 5 */) AS w
 
--- Returns the statements that build the missing indexes. The columns are the same as on PostgreSQL.
 -- name: list_missing_indexes
 SELECT false, false, w.tab, 'CREATE INDEX IF NOT EXISTS "' || w.name || '" ON ' || w.tab || ' ' || w.definition
 FROM {indexes}
 WHERE trim(w.tab, '"') IN (SELECT name FROM sqlite_master WHERE type = 'table')
   AND (trim(w.tab, '"'), w.name) NOT IN (SELECT tbl_name, name FROM sqlite_master WHERE type = 'index');
 
--- Returns the statements that drop the indexes, each with the number of its migration.
 -- name: list_index_drops
 SELECT 'DROP INDEX IF EXISTS "' || w.name || '"', 5
 FROM {indexes}

@@ -1,61 +1,23 @@
 -- Statements that read stored messages and change their state in place, for SQLite.
--- inboxstore/retries.go describes the state transitions. A queue name is a value of the consumer
--- column: either a consumer or its retry queue.
+-- The contracts are in ../postgres/lifecycle.sql.
 
--- Returns the sequence number and state of a stored message, or no row if there is none.
---
--- Arguments: ?1 queue name, ?2 message ID.
 -- name: find_stored_row
 SELECT seq, state FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2;
 
--- Returns a stored message without locking it.
---
--- Columns: those of lock_stored_row, the payload, and the due time in microseconds since the Unix epoch.
---
--- Arguments: ?1 sequence number.
 -- name: read_stored_row
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0),
        payload, due_at
 FROM inbox_stored WHERE seq = ?1;
 
--- Returns a row if a message that was claimed from a retry queue still has that lease. Otherwise the
--- library skips the retry. Another delivery may have taken over and made the message dead. It may also
--- have processed the message, and a purge may then have deleted both the retry and the deduplication
--- record. The check runs after the begin statement has inserted a new inbox row.
---
--- Arguments: ?1 consumer, ?2 message ID, ?3 sequence number, ?4 lease token.
 -- name: is_retry_leased
 SELECT 1 FROM inbox_stored WHERE seq = ?3 AND lease_token = ?4 AND message_id = ?2 AND {owner consumer} = ?1;
 
--- Returns a stored message. It returns a row only if ?2 is the message's lease token, or if ?2 is
--- empty and the message has no unexpired lease. No row lock is needed, because the transaction
--- holds the database's write lock.
---
--- Columns: queue name, message ID, state, tenant, idempotency key ('' if none), metadata, last
--- error, number of failed deliveries and digest (0 if none).
---
--- Arguments:
---   ?1  sequence number
---   ?2  the caller's lease token, or '' to require that the row has no unexpired lease
+-- No row lock is needed, because the transaction holds the database's write lock.
 -- name: lock_stored_row
 SELECT consumer, message_id, state, tenant_id, coalesce(idempotency_key, ''), metadata, last_error, rejections, coalesce(digest, 0)
 FROM inbox_stored
 WHERE seq = ?1 AND (lease_token = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_until < {now}));
 
--- Updates a row of inbox_stored and clears its lease. The caller first checks the lease with
--- lock_stored_row, in the same transaction.
---
--- Arguments:
---   ?1  sequence number
---   ?2  queue name
---   ?3  new state: 'accepted' (unclaimed) or 'dead'
---   ?4  tenant
---   ?5  idempotency key or NULL
---   ?6  metadata
---   ?7  error text
---   ?8  number of failed deliveries
---   ?9  delay until the message is due, in microseconds
---   ?10 digest or NULL
 -- name: update_stored_row
 UPDATE inbox_stored
 SET consumer = ?2, state = ?3, tenant_id = ?4, idempotency_key = ?5, metadata = ?6, last_error = ?7, rejections = ?8, due_at = {now} + ?9,
@@ -66,42 +28,21 @@ SET consumer = ?2, state = ?3, tenant_id = ?4, idempotency_key = ?5, metadata = 
     last_expired_at = CASE WHEN ?3 <> 'dead' THEN last_expired_at END
 WHERE seq = ?1;
 
--- Sets must_run in a stored message's row, if the argument or the message's failure record says so.
---
--- Arguments: ?1 queue name, ?2 message ID, ?3 the lease token that the row must have, or '' for any,
--- ?4 whether the message is known to need the flag.
 -- name: set_must_run
 UPDATE inbox_stored SET must_run = 1
 WHERE consumer = ?1 AND message_id = ?2 AND NOT must_run AND (?3 = '' OR lease_token = ?3)
   AND (?4 OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner ?1} AND f.message_id = ?2));
 
--- Returns the microseconds since a message's first failure, or no row if it has no failure record.
---
--- Arguments: ?1 consumer, ?2 message ID.
 -- name: read_failing_duration
 SELECT {now} - first_failed_at FROM inbox_failures WHERE consumer = ?1 AND message_id = ?2;
 
--- Counts a consumer's messages that were stored by Accept, have failed and await another delivery.
--- Running messages and the retry queue are not counted.
---
--- Arguments:
---   ?1  consumer
---   ?2  maximum number of rows to examine, applied separately to rows with and without an ordering
---       key
---
 -- It examines only rows that have failed. Those that were replayed since then are not counted.
 -- name: count_retrying
 SELECT count(*) FROM (
     SELECT o.rejections FROM inbox_stored AS o WHERE {selective o.consumer = ?1} AND o.state = 'accepted' AND {failed o} LIMIT 2 * ?2
 ) WHERE rejections > 0;
 
--- Counts, by topic, the messages that a consumer received from a broker and stored after they
--- failed or were blocked by their ordering key. Returns the topic, the number of messages in the
--- retry queue and the number of dead messages.
---
--- Arguments:
---   ?1  consumer
---   ?2  maximum number of rows to count, applied separately to the retry queue and to dead messages
+-- ?2 limits the rows that it counts, instead of those that it examines.
 -- name: count_by_topic
 {by_topic {selective o.consumer = ?1} AND {failed o}};
 
@@ -116,66 +57,28 @@ SELECT topic, count(*) - sum(dead), sum(dead) FROM (
                    LIMIT ?2)
 ) GROUP BY topic ORDER BY topic
 
--- Overwrites a message in a retry queue with a later delivery of the same message ID, because the
--- producer may have corrected the message. The row is left unchanged in two cases:
---   - An operator has edited the message.
---   - The payload is the same and ?8 is false. The new idempotency key is then provisional and must
---     not replace the stored key.
---
--- Arguments:
---   ?1  queue name
---   ?2  message ID
---   ?3  topic
---   ?4  payload
---   ?5  metadata
---   ?6  tenant
---   ?7  idempotency key or NULL
---   ?8  true if the idempotency key was computed after the application's middlewares ran, false if
---       it is provisional
---   ?9  digest or NULL
 -- name: replace_message
 UPDATE inbox_stored AS o
 SET topic = ?3, payload = ?4, metadata = ?5, tenant_id = ?6, idempotency_key = ?7, digest = ?9
 WHERE o.consumer = ?1 AND o.message_id = ?2 AND (?8 OR o.payload <> ?4) AND NOT ({edited o});
 
--- Returns the ID and metadata of a queue's rows in a range of IDs. The range covers the IDs of the
--- form "ID#DIGEST" for one message.
---
--- Arguments: ?1 queue name, ?2 lowest ID, ?3 ID after the range.
 -- name: find_copies
 SELECT message_id, metadata FROM inbox_stored WHERE {selective consumer = ?1} AND message_id >= ?2 AND message_id < ?3;
 
--- Returns the sequence number, state, payload and metadata of a stored message, unless it is processed
--- or canceled. It runs in the transaction of an intake.
---
--- Arguments: ?1 consumer, ?2 message ID.
 -- name: find_unprocessed
 SELECT seq, state, payload, metadata FROM inbox_stored WHERE consumer = ?1 AND message_id = ?2 AND state NOT IN ('processed', 'canceled');
 
--- Changes the message ID, the metadata and the error of a stored message. The caller runs lock_stored_row first.
--- It runs in the transaction of an intake.
---
--- Arguments: ?1 sequence number, ?2 message ID, ?3 metadata, ?4 error text or NULL.
 -- name: relabel_stored_row
 UPDATE inbox_stored SET message_id = ?2, metadata = ?3, last_error = ?4 WHERE seq = ?1;
 
--- Deletes a stored message. The caller runs lock_stored_row first.
---
--- Arguments: ?1 sequence number.
 -- name: delete_stored_row
 DELETE FROM inbox_stored WHERE seq = ?1;
 
--- Gives a stored message another ID or digest. The caller runs lock_stored_row first.
---
--- Arguments: ?1 sequence number, ?2 message ID, ?3 idempotency key or NULL, ?4 metadata, ?5 error text, ?6 digest.
 -- name: set_stored_identity
 UPDATE inbox_stored
 SET message_id = ?2, idempotency_key = ?3, metadata = ?4, last_error = ?5, digest = ?6
 WHERE seq = ?1;
 
--- Returns pairs of a name and a number. The sum of the numbers changes whenever the current transaction writes,
--- also in a function or a trigger. Without a row, the number of writes is unknown.
---
 -- SQLite counts the changed rows of each connection.
 -- name: count_writes
 SELECT 'writes', total_changes();

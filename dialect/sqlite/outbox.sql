@@ -1,23 +1,11 @@
--- Outbox statements for SQLite. The library replaces the default table names with the configured
--- ones.
+-- Outbox statements for SQLite.
+-- The contracts are in ../postgres/outbox.sql.
 --
--- The stored states are 'pending' (unclaimed: pending, scheduled or retrying), 'leased' (running),
--- 'forwarded' (published), 'canceled' and 'dead'. The seq column is the sequence number, and the lease_token column
--- is the lease token. Times are passed as microseconds since the Unix epoch. A list is passed as
--- one JSON argument, so the statement text never changes and the driver needs no array support.
---
--- SQLite has only one writer at a time, and with _txlock=immediate a transaction takes the write
--- lock when it begins. The statements therefore need no row locks, rows are inserted in the order
--- given, and there is no reserve statement.
+-- SQLite has only one writer at a time, and with _txlock=immediate a transaction takes the write lock when
+-- it begins. The statements therefore need no row locks, rows are inserted in the order given, and there
+-- is no statement reserve_numbers.
 
--- Inserts messages into the outbox, skipping each message whose topic and ID, or whose tenant and
--- idempotency key, already exist. Returns one row per inserted message: the JSON array
--- [[seq, topic, id, due]], and an empty string.
---
--- Arguments:
---   ?1  lock wait timeout (ignored, but must not be NULL)
---   ?2  JSON array of messages (see wireRow in package outboxstore)
---   ?3  the concatenated payloads; a message's fields start and size locate its payload
+-- It returns one row per inserted message: the JSON array [[seq, topic, id, due]], and an empty string.
 --
 -- substr returns NULL for an empty blob.
 -- name: append_binary
@@ -34,14 +22,6 @@ ORDER BY g.key
 ON CONFLICT DO NOTHING
 RETURNING json_array(json_array(seq, topic, message_id, due_at)), '';
 
--- For each message that append_binary skipped as a duplicate, returns the existing outbox
--- row. A match by tenant and idempotency key takes precedence over a match by topic and message ID.
---
--- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled and
--- erased.
---
--- Arguments: ?1 JSON array of {n, topic, id, tenant, key}, where n is the message's position.
 -- name: find_duplicates
 SELECT g.value ->> 'n', o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_key,
        o.payload, o.metadata, o.content_type, o.source, o.occurred_at, o.due_at, o.state = 'canceled', o.erased_at IS NOT NULL
@@ -50,32 +30,12 @@ CROSS JOIN outbox_messages AS o ON {seq o} = coalesce(
     (SELECT m.seq FROM outbox_messages AS m WHERE m.tenant_id = g.value ->> 'tenant' AND m.idempotency_key = g.value ->> 'key'),
     (SELECT m.seq FROM outbox_messages AS m WHERE m.topic = g.value ->> 'topic' AND m.message_id = g.value ->> 'id'));
 
--- Leases due rows, preferring the oldest, and returns them in no particular order. Rows are added
--- until their payloads and metadata reach the byte limit, so the last row may exceed that limit.
+-- Like claim_marked, without the mark and the column of the lowest sequence number. ?7 is not enforced,
+-- but must be positive.
 --
--- The first column is a cursor for the scan of ordering keys: the last key whose oldest unfinished
--- row was available for leasing. If this claim reached its row or byte limit, the next claim
--- continues after that key. If nothing was leased, there are no rows. The other columns are
--- sequence number, topic, message ID, tenant, idempotency key, ordering key, payload, metadata,
--- content type, source, occurrence time, due time, number of claims, number of rejections, lease
--- expiry and number of unclassified rejections.
---
--- Arguments:
---   ?1   lease owner
---   ?2   lease token
---   ?3   lease duration in microseconds
---   ?4   maximum number of rows
---   ?5   maximum number of rows per ordering key
---   ?6   ordering key after which the key scan starts, or '' to start at the first key
---   ?7   maximum number of ordering keys to scan (not enforced, but must be positive)
---   ?8   earliest due time of rows without an ordering key, or -2^56 for no limit
---   ?9   whether to reclaim expired leases on rows without an ordering key
---   ?10  byte limit
---
--- Rows with the same ordering key are leased in sequence order, starting at the key's oldest
--- unfinished row (its head). The claim stops at the first row of the key that it cannot lease. The
--- SQL calls such a run of rows a lane. The scan skips from key to key in the index, so its cost
--- does not depend on how many rows are queued behind a head.
+-- The first column is a cursor for the scan of ordering keys: the last key whose oldest unfinished row was
+-- available for leasing. If this claim reached its row or byte limit, the next claim continues after that
+-- key. If nothing was leased, there are no rows.
 --
 -- Other programs may write due_at as text, as SQLite's date functions do. Text sorts after all
 -- numbers, so due_at >= '' detects it. Leasing a row converts its due time to a number.
@@ -164,7 +124,6 @@ WHERE {seq o} IN (SELECT seq FROM picked)
 RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_id, idempotency_key, ordering_key,
           payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until, unclassified
 
--- The patterns of the topic filter in the argument {1}.
 -- part: patterns
 patterns(name, prefix, selects) AS MATERIALIZED (
     SELECT value ->> 'name', value ->> 'prefix', value ->> 'selects' FROM json_each({1}, '$.patterns')
@@ -175,13 +134,7 @@ patterns(name, prefix, selects) AS MATERIALIZED (
 -- part: selected
 (SELECT min(p.selects) IS 1 FROM patterns AS p WHERE p.name = iif(p.prefix, substr(CAST(o.topic AS TEXT), 1, length(p.name)), CAST(o.topic AS TEXT)))
 
--- Returns the ordering keys whose oldest unfinished row is selected by a topic filter and can be
--- leased, in sorted order. It may read every unfinished row that has an ordering key.
---
--- Arguments:
---   ?1  topic filter as JSON (see encodeFilter in package outboxstore)
---   ?2  ordering key after which the search starts, or '' to start at the first key
---   ?3  maximum number of keys to return
+-- Like list_claimable_keys_marked, without the mark and the second column.
 --
 -- The order is that of scan. ORDER BY would make SQLite finish the scan before it applies the limit.
 -- name: list_claimable_keys
@@ -210,15 +163,7 @@ known(topic) AS (
     SELECT o.topic FROM known AS o WHERE {selected}
 )
 
--- Like claim_bounded, but leases only the rows that a topic filter selects. An excluded row blocks
--- the later rows of its ordering key. The statement examines the given ordering keys instead of
--- scanning for keys. It also looks up each key as a BLOB, which another program may have stored.
--- The library ignores the first column of the result.
---
--- The arguments are those of claim_bounded, except for these:
---   ?6   JSON array of distinct ordering keys, each in hexadecimal
---   ?7   a number greater than the length of that array
---   ?11  topic filter as JSON (see encodeFilter in package outboxstore)
+-- It also looks up each key as a BLOB, which another program may have stored.
 -- name: claim_topics
 WITH RECURSIVE {patterns ?11}, {topics}, {scan_given}, {lanes AND {selected}}, due(seq, since) AS MATERIALIZED (
     SELECT d.seq, d.due_at FROM topics AS t CROSS JOIN outbox_messages AS d ON {seq d} IN (
@@ -233,17 +178,9 @@ scan(ordering_key) AS MATERIALIZED (
     FROM json_each(?6) AS k CROSS JOIN (SELECT false AS blob UNION ALL SELECT true) AS form
 )
 
--- Returns the current time.
 -- name: read_clock
 SELECT CAST(unixepoch('subsec') * 1000000 AS INTEGER);
 
--- Marks leased rows as published. Only rows whose lease token is still current are affected, and
--- their sequence numbers are returned.
---
--- Arguments:
---   ?1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
---
--- Grouping the rows by lease token makes the argument faster to parse.
 -- name: complete_claims
 UPDATE outbox_messages AS o
 SET state = 'forwarded', finished_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
@@ -257,19 +194,13 @@ RETURNING seq;
 {seq o} IN (SELECT s.value FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s) AND o.state = 'leased'
   AND (+o.seq, o.lease_token) IN (SELECT s.value, g.value ->> 'lease_token' FROM json_each(?1) AS g, json_each(g.value, '$.seqs') AS s)
 
--- Deletes leased rows whose messages have been published. The library runs it instead of
--- complete_claims if it is configured not to keep published rows. Only rows whose lease token is
--- still current are affected, and their sequence numbers are returned.
---
--- Arguments:
---   ?1  JSON array of {lease_token, seqs}: each lease token with the sequence numbers of its rows
 -- name: remove_claims
 DELETE FROM outbox_messages AS o
 WHERE {claimed}
 RETURNING seq;
 
--- See claimable in postgres/outbox.sql. It needs no write lock, and ignores ?1 and ?2. A due time that
--- another program has written as text counts as due.
+-- It needs no write lock, and ignores ?1 and ?2. A due time that another program has written as text
+-- counts as due.
 -- name: has_claimable_rows
 SELECT EXISTS (SELECT ?1, ?2 FROM outbox_messages AS o WHERE {by_index o} AND o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at <= {now})
     OR EXISTS (SELECT 1 FROM outbox_messages AS o WHERE {by_index o} AND o.state = 'pending' AND o.ordering_key IS NULL AND o.due_at >= '')
@@ -277,14 +208,6 @@ SELECT EXISTS (SELECT ?1, ?2 FROM outbox_messages AS o WHERE {by_index o} AND o.
         SELECT CASE o.state WHEN 'pending' THEN o.due_at <= {now} OR o.due_at >= '' ELSE o.lease_until < {now} END AS free FROM outbox_messages AS o
         WHERE {by_index o} AND o.state IN ('pending', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq LIMIT 32));
 
--- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
--- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
--- lease token is still current are affected, and their sequence numbers are returned.
---
--- Arguments: ?1 JSON array of {seq, lease_token, delay, unused, error}.
--- "unused" is subtracted from the number of claims. It is 1 if the row was not passed to a
--- publisher and its claim must not count, and absent otherwise. "error" is present if the publish has
--- failed without a rejection. It becomes the outage error of a row that has no rejections.
 -- name: release_claims
 UPDATE outbox_messages AS o
 SET state = 'pending', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -301,28 +224,12 @@ RETURNING seq;
 -- part: in_outage
 g.value ->> 'error' IS NOT NULL AND o.rejections = 0
 
--- Sets leases to expire the given duration from now. Only rows whose lease token is still current
--- are affected, and their sequence numbers are returned.
---
--- Arguments:
---   ?1  JSON array of {seq, lease_token}
---   ?2  lease duration in microseconds
 -- name: renew_claims
 UPDATE outbox_messages AS o
 SET lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?2
 {from_leases}
 RETURNING seq;
 
--- Records a failed publish of each given row and increments its rejection count. Only rows whose
--- lease token is still current are affected, and their sequence numbers are returned. The first
--- case that matches applies:
---   - If the count reaches "allowed", the row becomes dead.
---   - If "held" is true, the row stays leased and is retried when the lease expires. The forwarder
---     sets "held" after a publisher panic.
---   - Otherwise the lease ends, and the row is retried after "delay" microseconds.
---
--- Arguments: ?1 JSON array of {seq, lease_token, delay, error, held, allowed, unclassified}.
--- "unclassified" is 1 if the publisher did not say that the message was at fault, and absent otherwise.
 -- name: reject_claims
 UPDATE outbox_messages AS o
 SET rejections = o.rejections + 1, unclassified = o.unclassified + coalesce(g.unclassified, 0),
@@ -341,43 +248,17 @@ FROM (SELECT value ->> 'seq' AS seq, value ->> 'lease_token' AS lease_token, val
 WHERE {seq o} = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
 RETURNING seq;
 
--- Returns up to ?1 rows that have an outage error, newest first.
---
--- Columns: sequence number, topic, message ID, error, first failure time, last failure time and current
--- time.
 -- name: list_outage_errors
 SELECT seq, topic, message_id, outage_error, outage_since, outage_seen_at, {now}
 FROM outbox_messages INDEXED BY outbox_messages_outage WHERE outage_error IS NOT NULL ORDER BY seq DESC LIMIT ?1;
 
--- Returns the numbers of unclaimed, running and dead rows, and how long the oldest unclaimed row
--- has been due, in microseconds. The last value is 0 or NULL if no row is due.
---
--- Arguments: ?1 row limit of each subquery, so large counts are lower bounds.
 -- name: count_backlog
 SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'leased' LIMIT ?1},
        (SELECT count(*) FROM (SELECT 1 FROM outbox_messages WHERE {selective state = 'dead'} AND finished_at IS NOT NULL LIMIT ?1)),
        CAST({now} - {oldest_outbox} AS INTEGER);
 
--- Returns one page of outbox rows in sequence order.
---
--- Columns: sequence number, topic, message ID, tenant, idempotency key, ordering key, payload,
--- metadata, content type, source, occurrence time, due time, state, number of claims, number of
--- rejections, lease owner, lease expiry, last error, finish time and erased.
---
--- Arguments:
---   ?1  stored state, or '' for any; 'forwarded' includes the canceled rows
---   ?2  sequence number after which the page starts
---   ?3  topic, or '' for any
---   ?4  tenant, or '' for any
---   ?5  ordering key, or '' for any
---   ?6  substring of the last error, or '' for any
---   ?7  minimum time since the row finished or became due, in microseconds, or 0 for any
---   ?8  maximum number of rows to return
---   ?9  whether to return payloads
---
--- Only the UNION branches for the requested state run. Unclaimed, running and dead rows are read
--- from partial indexes. Requests for published rows or for any state read the table in sequence
--- order.
+-- Unclaimed, running and dead rows are read from partial indexes. Requests for published rows or for any
+-- state read the table in sequence order.
 -- name: list_messages
 {page SELECT seq FROM (
         SELECT seq FROM fit WHERE ?1 IN ('pending', 'dead') AND {selective state = ?1} AND lease_token IS NULL AND state <> 'forwarded' AND seq > ?2
@@ -385,7 +266,8 @@ SELECT {count_outbox o.state = 'pending' LIMIT ?1}, {count_outbox o.state = 'lea
     UNION ALL
     SELECT seq FROM fit WHERE ?1 = 'leased' AND {selective state = 'leased'} AND {has_key fit} AND +seq > ?2};
 
--- The body of list. {1} selects the unclaimed and dead rows, and the running rows with an ordering key.
+-- The body of list_messages. {1} selects the unclaimed and dead rows, and the running rows with an
+-- ordering key.
 -- part: page
 WITH fit AS NOT MATERIALIZED (
     SELECT o.seq, o.state, o.ordering_key, o.lease_token, o.finished_at FROM outbox_messages AS o
@@ -407,11 +289,6 @@ SELECT o.seq, o.topic, o.message_id, o.tenant_id, o.idempotency_key, o.ordering_
 FROM (SELECT seq FROM found ORDER BY seq LIMIT ?8) AS page CROSS JOIN outbox_messages AS o
 WHERE {seq o} = page.seq ORDER BY o.seq
 
--- Makes dead rows pending again, with their attempt and rejection counts reset, and returns their
--- new sequence numbers. The rows keep their relative order, and each is published after the
--- messages that are already queued with its ordering key.
---
--- Arguments: ?1 JSON array of sequence numbers.
 -- name: requeue_dead_rows
 UPDATE outbox_messages AS o
 SET seq = d.number, state = 'pending', due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER),
@@ -422,9 +299,6 @@ FROM (SELECT m.seq AS old, (SELECT max(seq) FROM outbox_messages) + row_number()
 WHERE {seq o} = d.old
 RETURNING seq;
 
--- Deletes dead rows and returns their sequence numbers.
---
--- Arguments: ?1 JSON array of sequence numbers.
 -- name: discard_dead_rows
 DELETE FROM outbox_messages AS o
 WHERE {listed ?1} AND state = 'dead'

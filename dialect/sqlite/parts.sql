@@ -1,5 +1,9 @@
 -- SQL fragments ("parts") that several statements for SQLite share. A statement includes a part
 -- with {NAME} or {NAME TEXT}. TEXT replaces {1} in the part. See Dialect.Queries.
+--
+-- The statements ignore their lock wait timeout, which must not be NULL, because the busy timeout limits
+-- the wait. Where a contract returns the restored lock_timeout or the schemas in search_path, they return
+-- an empty string.
 
 -- The current time in microseconds since the Unix epoch.
 -- part: now
@@ -13,59 +17,39 @@ CAST(unixepoch('subsec') * 1000000 AS INTEGER)
 -- part: retry_queue
 ({1} || ' (waits for its next try)')
 
--- Whether {1} is the name of a retry queue.
 -- part: is_retry_queue
 substr({1}, -25) = ' (waits for its next try)'
 
--- The consumer that owns the queue {1}.
 -- part: owner
 CASE WHEN {is_retry_queue {1}} THEN substr({1}, 1, length({1}) - 25) ELSE {1} END
 
--- Maps the name {1} of a consumer's retry queue to the name of its main queue, and vice versa.
 -- part: other_queue
 CASE WHEN {is_retry_queue {1}} THEN substr({1}, 1, length({1}) - 25) ELSE {retry_queue {1}} END
 
--- Whether the row {1} of a retry queue is exempt from topic filters, so that any handler of its
--- consumer may receive it. This is true if the row has no topic, or if its metadata shows that it
--- was stored by Accept instead of delivered by a broker.
 -- part: any_topic
 ({1}.topic = '' OR {1}.metadata LIKE '%"watermill-inbox-delivered":"%"accepted_":true_"%' AND NOT ({from_broker {1}}))
 
--- Whether the metadata of the row {1} marks it as a message from a broker.
 -- part: from_broker
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"broker_":true%'
 
--- Whether the metadata of the row {1} marks it as edited by an operator.
 -- part: edited
 {1}.metadata LIKE '%"watermill-inbox-delivered":"%"operator_edited_":true%'
 
--- Whether the inbox row m and the row {1} of inbox_stored, which have the same ID, are one message. It repeats the rule
--- of package knownid. A stored row without a digest still has its payload, so it matches only if m has no digest either.
 -- part: same_message
 ((m.idempotency_key = {1}.idempotency_key AND m.tenant_id = {1}.tenant_id)
  OR ((m.digest IS NULL OR m.digest = {1}.digest)
      AND (m.idempotency_key <> {1}.idempotency_key) IS NOT TRUE
      AND (m.tenant_id = '' OR {1}.tenant_id = '' OR m.tenant_id = {1}.tenant_id))) IS TRUE
 
--- The part of the consumer name {1} after its last slash. For both "handler" and "service/handler",
--- the result is "handler".
 -- part: last_segment
 substr({1}, length(rtrim({1}, replace({1}, '/', ''))) + 1)
 
--- The part of the row {1}'s consumer name after the first slash: "service/handler" becomes
--- "handler". A name without a slash is unchanged.
 -- part: after_service
 substr({1}.consumer, instr({1}.consumer, '/') + 1)
 
--- True if the queue {1} of inbox_stored has no unprocessed copy of the message h. The alias h is
--- the inbox_messages row that the purge statement is about to delete.
 -- part: not_in_queue
 (SELECT 1 FROM inbox_stored AS f WHERE f.consumer = {1} AND f.message_id = h.message_id AND f.state NOT IN ('processed', 'canceled')) IS NULL
 
--- A condition that the inbox row h must meet to be purged. After a consumer is renamed from
--- "handler" to "service/handler", a dead or retrying copy of a processed message may remain in
--- inbox_stored under the old name. The condition is false while such a copy exists, because without
--- h a retry or replay would handle the message a second time.
 -- part: not_stored_formerly
 (instr(h.consumer, '/') = 0
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}

@@ -28,7 +28,6 @@ unlikely({1}.seq = {1}.seq) AND {1}.seq
 -- part: elements
 (SELECT value FROM (SELECT 1 AS one) CROSS JOIN json_each({1}) WHERE likelihood(one, 0.001) LIMIT -1)
 
--- Whether the row o is in {1}, a JSON array of sequence numbers.
 -- part: listed
 {seq o} IN (SELECT value FROM json_each({1}))
 

@@ -1,9 +1,7 @@
 -- The poll that the inbox subscribers of a process share, for SQLite.
+-- The contracts are in ../postgres/poll.sql.
 
--- Returns the positions, counted from 1, of the queues in which a claim may find rows; see
--- postgres/poll.sql. A due time that another program has written as text counts as due.
---
--- Arguments: ?1 JSON array of queue names.
+-- A due time that another program has written as text counts as due.
 -- name: list_due_queues
 WITH {ranges 'accepted'}
 SELECT g.key + 1 FROM json_each(?1) AS g

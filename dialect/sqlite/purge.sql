@@ -1,14 +1,12 @@
--- Statements that purge from a cursor and measure the purge's lag, for SQLite. The PostgreSQL file
--- documents their arguments and results.
+-- Statements that purge from a cursor and measure the purge's lag, for SQLite.
+-- The contracts are in ../postgres/purge.sql.
 
 -- part: cursor
 iif({1} > 0, {1}, -9223372036854775807)
 
--- Whether the stored row u is dead or in a retry queue.
 -- part: unhandled
 (u.state = 'dead' OR {is_retry_queue u.consumer})
 
--- True if no dead or retrying message needs the idempotency key of the inbox row h.
 -- part: key_unneeded
 (h.idempotency_key IS NULL OR NOT EXISTS (
     SELECT 1 FROM inbox_stored AS u INDEXED BY inbox_stored_failed_key
@@ -26,7 +24,6 @@ rowid IN (SELECT id FROM old) AND {1} BETWEEN (SELECT min(at) FROM old) AND (SEL
 {selective o.state = ?5} AND o.finished_at >= {cursor ?3} AND o.finished_at < ?1 AND (o.finished_at > {cursor ?3} OR +o.seq >= ?4)
 ORDER BY o.finished_at, o.seq LIMIT ?2
 
--- The number of inbox rows of the stored row o.
 -- part: inbox_rows
 (SELECT count(*) FROM inbox_messages AS m WHERE m.consumer = o.consumer AND m.message_id = o.message_id)
 
@@ -39,7 +36,6 @@ ORDER BY o.finished_at, o.seq LIMIT ?2
 -- part: of_gone
 {seq o} IN (SELECT (SELECT s.seq FROM inbox_stored AS s WHERE s.message_id = m.id AND {1}) FROM {gone})
 
--- Whether the consumer of the stored row o is in the JSON array {1}.
 -- part: is_listed
 {owner o.consumer} IN (SELECT value FROM json_each({1}))
 

@@ -1,16 +1,10 @@
 -- Statements that store the definitions of recurring messages, for SQLite.
---
--- In each statement, ?1 is the schedule's name without a service. Times are microseconds since the
--- Unix epoch.
+-- The contracts are in ../postgres/recurring_definitions.sql.
 
--- Returns the schedule's definition in each service.
 -- name: list_definitions
 SELECT name, cron, zone_hash, topic_hash, payload_hash, since, COALESCE(metadata_hash, ''), new_service, program
 FROM outbox_messages_recurring WHERE schedule = ?1 ORDER BY name;
 
--- Stores or replaces the schedule's definition in one service.
---
--- Further arguments: the columns that definitions returns.
 -- name: write_definition
 INSERT INTO outbox_messages_recurring (schedule, name, cron, zone_hash, topic_hash, payload_hash, since, metadata_hash, new_service, program)
 VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7, ?8, ?9, ?10)

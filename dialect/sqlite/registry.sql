@@ -1,5 +1,5 @@
--- Statements for the consumers that routers have registered, for SQLite. The PostgreSQL file documents
--- their arguments and results.
+-- Statements for the consumers that routers have registered, for SQLite.
+-- The contracts are in ../postgres/registry.sql.
 
 -- part: registrations
 SELECT consumer, topic, program, router_name, at_start, retention, details FROM inbox_schema_consumers WHERE consumer <> ''

@@ -1,5 +1,5 @@
--- Statements for the search by payload and metadata, for SQLite. See postgres/search.sql for their
--- arguments and columns.
+-- Statements for the search by payload and metadata, for SQLite.
+-- The contracts are in ../postgres/search.sql.
 
 -- The first numbers of ?1, with the total size of the earlier rows of the table {1}. SQLite reads a
 -- value to return its length in bytes, so a sum over all rows would not limit the work.
@@ -25,7 +25,6 @@ FROM g LEFT JOIN inbox_stored AS o ON {seq o} = g.seq;
 SELECT g.seq, '', {contents}
 FROM g LEFT JOIN outbox_messages AS o ON {seq o} = g.seq;
 
--- {1} is the condition for returning a time.
 -- part: progress
 o.rejections, coalesce(o.last_error, ''), CASE WHEN {1} THEN coalesce(o.finished_at, o.due_at) END, NULL, o.erased_at IS NOT NULL, o.tenant_id
 

@@ -1,6 +1,6 @@
 -- Statements that determine the states of messages for operators, for SQLite.
+-- The contracts are in ../postgres/state.sql.
 
--- The first unfinished row e in the queue {1} that has the ordering key of the row o.
 -- part: inbox_head
 FROM inbox_stored AS e
 WHERE {by_index e} AND e.consumer = {1} AND e.ordering_key = o.ordering_key AND e.state IN ('accepted', 'leased') AND e.ordering_key IS NOT NULL
@@ -11,11 +11,6 @@ FROM outbox_messages AS e
 WHERE {by_index e} AND e.ordering_key = o.ordering_key AND e.state IN ('pending', 'leased') AND e.ordering_key IS NOT NULL
 ORDER BY e.ordering_key, e.seq LIMIT 1
 
--- Returns the sequence numbers of those unclaimed rows that wait for another row with their ordering
--- key. The rule for the consumer's other queue is that of the claim in stored.sql. The generated key
--- of a paused backlog does not count; see rowformat.BacklogKey.
---
--- Arguments: ?1 JSON array of sequence numbers.
 -- name: list_inbox_blocked
 SELECT o.seq FROM inbox_stored AS o
 WHERE {listed ?1} AND substr(o.ordering_key, 1, 19) <> '(paused backlog of ' AND (
@@ -29,23 +24,16 @@ WHERE {listed ?1} AND substr(o.ordering_key, 1, 19) <> '(paused backlog of ' AND
 SELECT o.seq FROM outbox_messages AS o
 WHERE {listed ?1} AND (SELECT e.seq {outbox_head}) < o.seq;
 
--- Columns: sequence number, queue name, topic, message ID, state, number of failed deliveries, last
--- error, due time, current time and tenant.
 -- part: select_stored
 SELECT o.seq, o.consumer, o.topic, o.message_id, o.state, o.rejections, coalesce(o.last_error, ''),
        o.due_at, {now}, o.tenant_id
 
--- Returns one page of the stored inbox messages, in any state.
---
--- Arguments: ?1 sequence number after which the page starts, ?2 page size.
 -- name: list_inbox_page
 {select_stored} FROM inbox_stored AS o WHERE {seq o} > ?1 ORDER BY o.seq LIMIT ?2;
 
--- Arguments: ?1 JSON array of sequence numbers.
 -- name: list_inbox_by_number
 {select_stored} FROM inbox_stored AS o WHERE {listed ?1} ORDER BY o.seq;
 
--- Returns the sequence numbers of the rows in the state ?1, which is 'accepted' or 'leased'.
 -- name: list_inbox_in_state
 WITH RECURSIVE {queues}
 SELECT j.value FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
@@ -60,19 +48,13 @@ SELECT j.value FROM queues AS k, json_each((SELECT json_group_array(seq) FROM (
     SELECT o.seq FROM inbox_stored AS o WHERE {by_index o} AND o.consumer = k.name
       AND +o.state = ?1 AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq LIMIT -1))) AS j;
 
--- Returns the sequence numbers of the canceled rows.
 -- name: list_inbox_canceled
 SELECT seq FROM inbox_stored INDEXED BY inbox_stored_finished WHERE state = 'canceled' AND finished_at IS NOT NULL;
 
--- Returns the sequence numbers of the rows that may be the originals of edited messages.
 -- name: list_inbox_originals
 WITH RECURSIVE {queues}
 SELECT o.seq FROM queues AS k CROSS JOIN inbox_stored AS o WHERE k.name LIKE '% (as it was %' AND {by_index o} AND o.consumer = k.name;
 
--- Returns the sequence numbers of those dead or retrying rows whose ID a different message has taken.
--- That message has an inbox row, or is in the retry queue.
---
--- Arguments: ?1 JSON array of sequence numbers.
 -- name: list_inbox_displaced
 SELECT o.seq FROM inbox_stored AS o
 WHERE {listed ?1} AND (o.state = 'dead' OR {is_retry_queue o.consumer})

@@ -1,21 +1,12 @@
--- Statements for the queues in inbox_stored, for SQLite. Each consumer has a main queue for
--- accepted messages and a retry queue for failed messages from a broker. The consumer column holds
--- the queue name.
---
--- The statements mirror those in outbox.sql, which explains their design. The stored states are
--- 'accepted' (unclaimed: pending, scheduled or retrying), 'leased' (running), 'processed',
--- 'canceled' and 'dead'.
+-- Statements for the queues in inbox_stored, for SQLite.
+-- The contracts are in ../postgres/stored.sql.
 
--- Inserts the inbox rows of messages that are being accepted, and returns their message IDs. It
--- skips each message whose ID or idempotency key already has an inbox row, or whose ID is in the
--- consumer's retry queue.
+-- Inserts the inbox rows of messages that are being accepted, and returns their message IDs. It skips each
+-- message whose ID or idempotency key already has an inbox row, or whose ID is in the consumer's retry
+-- queue.
 --
--- Arguments:
---   ?1  lock wait timeout (ignored, but must not be NULL)
---   ?2  JSON array of messages (see wireRow in package outboxstore)
---   ?3  consumer
---
--- This statement runs before append_binary, because a SQLite statement writes only one table.
+-- It runs before append_binary, with that statement's first three arguments, because a SQLite statement
+-- writes only one table.
 -- name: insert_accepted_inbox_rows
 INSERT INTO inbox_messages (state, consumer, message_id, tenant_id, idempotency_key, digest)
 SELECT 'a', ?3, g.value ->> 'id', g.value ->> 'tenant', g.value ->> 'key', g.value ->> 'digest'
@@ -26,17 +17,11 @@ ORDER BY g.key
 ON CONFLICT DO NOTHING
 RETURNING message_id;
 
--- Accepts messages for a consumer, after ledger has inserted their inbox rows. It stores each
--- message that has an inbox row in state 'a' and no unfinished stored copy. An earlier stored
--- message with the same ID is replaced if its inbox row was purged. If that message is dead, nothing
--- is stored, and the library decides whether the new message replaces it. Returns one row
--- per accepted message: the JSON array [[seq, '', id, due]], and an empty string.
---
--- Arguments:
---   ?1  lock wait timeout (ignored, but must not be NULL)
---   ?2  JSON array of messages (see wireRow in package outboxstore)
---   ?3  consumer
---   ?4  the concatenated payloads, as in outbox.sql
+-- It runs after insert_accepted_inbox_rows, and writes only inbox_stored. It stores each message that has
+-- an inbox row in state 'a' and no unfinished stored copy. An earlier stored message with the same ID is
+-- replaced if its inbox row was purged. If that message is dead, nothing is stored, and the library
+-- decides whether the new message replaces it. It returns one row per accepted message: the JSON array
+-- [[seq, '', id, due]], and an empty string.
 -- name: append_binary
 INSERT INTO inbox_stored (consumer, topic, message_id, tenant_id, idempotency_key, ordering_key,
                           payload, metadata, content_type, source, occurred_at, due_at, digest)
@@ -59,13 +44,6 @@ SET seq = excluded.seq, topic = excluded.topic, tenant_id = excluded.tenant_id, 
     erased_at = NULL, stripped = 0, digest = excluded.digest, must_run = 0
 RETURNING json_array(json_array(seq, '', message_id, due_at)), '';
 
--- Deletes inbox rows whose lease has expired and that have the ID or idempotency key of one of the
--- given messages. Such a row was left by an unfinished delivery in leased mode. The next append can
--- then accept the message. This statement runs before find, with the same arguments.
---
--- Arguments:
---   ?1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
---   ?2  consumer
 -- name: delete_expired_inbox_rows
 DELETE FROM inbox_messages
 WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGER)
@@ -75,18 +53,6 @@ WHERE state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGE
     SELECT (SELECT i.message_id FROM inbox_messages AS i
             WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key') FROM json_each(?1) AS g);
 
--- For each message that append_binary skipped as a duplicate, returns the existing message.
--- It looks for an inbox row with the same idempotency key, then for one with the same message ID,
--- and then for the message ID in the retry queue. If the match has no row in inbox_stored, or only
--- one that is dead, erased or stripped, the result has sequence number 0 and no payload.
---
--- Columns: n (from the argument), sequence number, topic, message ID, tenant, idempotency key,
--- ordering key, payload, metadata, content type, source, occurrence time, due time, canceled,
--- erased, digest or 0, and whether a row without a digest has been edited.
---
--- Arguments:
---   ?1  JSON array of {n, topic, id, tenant, key}, where n is the message's position
---   ?2  consumer
 -- name: find_duplicates
 SELECT g.value ->> 'n', coalesce(o.seq, 0), coalesce(o.topic, ''), m.message_id, m.tenant_id, m.idempotency_key, o.ordering_key,
        o.payload, coalesce(o.metadata, '{}'), o.content_type, o.source, o.occurred_at, coalesce(o.due_at, m.recorded_at),
@@ -109,17 +75,9 @@ WHERE NOT EXISTS (SELECT 1 FROM inbox_messages AS i WHERE i.consumer = ?2 AND i.
   AND NOT EXISTS (SELECT 1 FROM inbox_messages AS i
                   WHERE i.consumer = ?2 AND i.tenant_id = g.value ->> 'tenant' AND i.idempotency_key = g.value ->> 'key');
 
--- Whether an operator has edited the row {1}, whose consumer is ?2. Only a broker's message has a
--- mark in its metadata. For an accepted message, the saved original shows the edit; see edit.sql.
 -- part: was_edited
 ({edited {1}} OR EXISTS (SELECT 1 FROM inbox_stored AS s WHERE s.consumer = ?2 || ' (as it was 1)' AND s.message_id = {1}.message_id))
 
--- Preserves message order across a consumer's two queues, the main queue and the retry queue. It
--- compares the row {1} with the first unfinished row e of its ordering key in the other queue:
---   - The row that was stored first goes first.
---   - The exception is a row of the main queue that has never been claimed and is due after the other
---     row. It was scheduled, so it goes second.
---   - A leased row of the retry queue stays first, even if the due times have changed since its claim.
 -- part: and_in_order
 AND ((SELECT CASE WHEN {is_retry_queue ?11}
                   THEN e.seq < {1}.seq AND {1}.state <> 'leased' AND (e.attempt > 0 OR e.due_at <= {1}.due_at OR e.due_at >= '')
@@ -129,45 +87,16 @@ AND ((SELECT CASE WHEN {is_retry_queue ?11}
         AND {selective e.ordering_key = {1}.ordering_key}
       ORDER BY e.seq LIMIT 1) IS NOT TRUE)
 
--- Lets the row {1} of a retry queue be claimed before its backoff ends, if another delivery of the
--- same message has since been processed or accepted. The claimed row is then skipped as a
--- duplicate and no longer blocks later messages with its ordering key.
---
--- To prevent a redelivery loop, this applies only while the row's claim count (the attempt column)
--- does not exceed its failure count (the rejections column).
 -- part: or_duplicate
 OR ({1}.attempt <= {1}.rejections AND {is_retry_queue ?11} AND coalesce(
     (SELECT m.state IN ('p', 'a') FROM inbox_messages AS m WHERE m.consumer = {owner ?11} AND m.message_id = {1}.message_id
          AND {same_message {1}}), false))
 
--- Restricts a claim to the topic ?12. The row {1} matches if ?12 is empty, if it has that topic, or
--- if it is exempt from topic filters (see any_topic in parts.sql). The condition is never NULL,
--- because the claim aggregates it over the rows of an ordering key, and aggregates ignore NULL.
 -- part: and_topic
 AND ((?12 = '' OR {1}.topic = ?12 OR {any_topic {1}}) IS TRUE)
 
--- Leases due rows of a queue, preferring the oldest, and returns them in no particular order. A row
--- that fails the topic filter is not leased and blocks the later rows of its ordering key. The
--- result columns, the byte limit and the handling of ordering keys are the same as for
--- claim_bounded in outbox.sql.
---
--- Arguments:
---   ?1   lease owner
---   ?2   lease token
---   ?3   lease duration in microseconds
---   ?4   maximum number of rows
---   ?5   maximum number of rows per ordering key
---   ?6   ordering key after which the key scan starts, or '' to start at the first key
---   ?7   maximum number of ordering keys to scan (not enforced, but must be positive)
---   ?8   earliest due time of rows without an ordering key, or -2^56 for no limit
---   ?9   whether to reclaim expired leases on rows without an ordering key
---   ?10  byte limit
---   ?11  queue name
---   ?12  topic, or '' for any
---
--- The columns digest, must_run and lease_expired follow the row's others. If the claim has taken over an
--- expired lease, the last is 2 if the start of that delivery was recorded, and 1 otherwise. For other rows
--- it is 0 or NULL. The library expects the column if the statement contains "AS lease_expired".
+-- Like claim_marked, without the mark and the column of the lowest sequence number. The first column and
+-- ?7 are as in claim_bounded of outbox.sql.
 --
 -- For a retry queue, ready includes the rows of the main queue, because a duplicate may block them;
 -- see or_duplicate.
@@ -240,8 +169,8 @@ RETURNING (SELECT max(ordering_key) FROM heads), seq, topic, message_id, tenant_
           payload, metadata, content_type, source, occurred_at, due_at, attempt, rejections, lease_until, digest, must_run,
           CASE WHEN attempt > 1 THEN (SELECT 2 - (p.owner LIKE '% (claimed)') FROM picked AS p WHERE p.seq = inbox_stored.seq) END AS lease_expired
 
--- See claimable in postgres/stored.sql. It needs no write lock, and ignores ?1 and ?2. A due time that
--- another program has written as text counts as due.
+-- It needs no write lock, and ignores ?1 and ?2. A due time that another program has written as text
+-- counts as due.
 -- name: has_claimable_rows
 SELECT EXISTS (SELECT ?1, ?2 FROM inbox_stored AS o WHERE {selective o.consumer = ?3} AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at <= {now})
     OR EXISTS (SELECT 1 FROM inbox_stored AS o WHERE {selective o.consumer = ?3} AND o.state = 'accepted' AND o.ordering_key IS NULL AND o.due_at >= '')
@@ -249,11 +178,6 @@ SELECT EXISTS (SELECT ?1, ?2 FROM inbox_stored AS o WHERE {selective o.consumer 
         SELECT CASE o.state WHEN 'accepted' THEN o.due_at <= {now} OR o.due_at >= '' ELSE o.lease_until < {now} END AS free FROM inbox_stored AS o
         WHERE {selective o.consumer = ?3} AND o.state IN ('accepted', 'leased') AND o.ordering_key IS NOT NULL ORDER BY o.ordering_key, o.seq LIMIT 32));
 
--- Ends leases, so that the rows can be claimed again. A positive "delay" moves a row's due time to
--- at least that many microseconds from now. Otherwise the due time is unchanged. Only rows whose
--- lease token is still current are affected, and their sequence numbers are returned.
---
--- Arguments: ?1 JSON array of {seq, lease_token, delay}.
 -- name: release_claims
 UPDATE inbox_stored AS o
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
@@ -264,26 +188,12 @@ SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NU
 {from_leases}
 RETURNING seq;
 
--- Sets leases to expire the given duration from now. Only rows whose lease token is still current
--- are affected, and their sequence numbers are returned.
---
--- Arguments:
---   ?1  JSON array of {seq, lease_token}
---   ?2  lease duration in microseconds
 -- name: renew_claims
 UPDATE inbox_stored AS o
 SET lease_until = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?2
 {from_leases}
 RETURNING seq;
 
--- Records a nacked delivery of each given row: increments its failure count, stores the error and
--- ends its lease. The row is due again after "delay" microseconds. Only rows whose lease token is
--- still current are affected, and their sequence numbers are returned.
---
--- Arguments: ?1 JSON array of {seq, lease_token, delay, error}.
---
--- Unlike reject in outbox.sql, this statement never marks a row as dead. The middleware around the
--- handler enforces the attempt limit.
 -- name: reject_claims
 UPDATE inbox_stored AS o
 SET rejections = o.rejections + 1, last_error = g.value ->> 'error',
@@ -294,11 +204,6 @@ SET rejections = o.rejections + 1, last_error = g.value ->> 'error',
 {from_leases}
 RETURNING seq;
 
--- Returns the numbers of unclaimed, running and dead rows in a queue, and how long the oldest
--- unclaimed row has been due, in microseconds. The last value is 0 or NULL if no row is due. A dead
--- message is not counted if a later delivery of it was processed or accepted.
---
--- Arguments: ?1 row limit of each subquery, so large counts are lower bounds; ?2 queue name.
 -- name: count_backlog
 SELECT {count_inbox o.consumer = ?2 AND o.state = 'accepted' LIMIT ?1}, {count_inbox o.consumer = ?2 AND o.state = 'leased' LIMIT ?1},
        (SELECT count(*) FROM (SELECT 1 FROM inbox_stored AS o WHERE o.consumer = ?2 AND {selective o.state = 'dead'} AND {failed o}

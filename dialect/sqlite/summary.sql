@@ -1,5 +1,5 @@
--- Statements with which the summary checks an alert about the outbox, for SQLite. The PostgreSQL file
--- documents their arguments and results.
+-- Statements with which the summary checks an alert about the outbox, for SQLite.
+-- The contracts are in ../postgres/summary.sql.
 
 -- name: list_overdue_topics
 WITH RECURSIVE known(topic) AS (

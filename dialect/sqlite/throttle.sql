@@ -1,4 +1,5 @@
--- The claims of package router/throttle, for SQLite. The PostgreSQL file documents their arguments and results.
+-- The claims of package router/throttle, for SQLite.
+-- The contracts are in ../postgres/throttle.sql.
 
 -- name: is_installed
 SELECT count(*) = 6 FROM sqlite_master WHERE name IN (
@@ -64,6 +65,7 @@ SELECT o.seq, o.tenant_id, o.lease_owner, o.consumer = ?1 AND o.lease_until < ?2
 FROM json_each(json_array(?1, {other_queue ?1})) AS q CROSS JOIN inbox_stored AS o INDEXED BY inbox_stored_tenant_due
 WHERE {selective o.consumer = q.value} AND o.state = 'leased' AND o.finished_at IS NULL AND length(o.tenant_id) >= 0;
 
+-- Like list_tenants_marked, without the marks. ?3 is the first name to list.
 -- name: list_tenants
 WITH RECURSIVE walk(tenant, n) AS (
     SELECT (SELECT min(o.tenant_id) {by_due} AND o.tenant_id >= ?3), 1
@@ -74,13 +76,16 @@ SELECT tenant, CASE WHEN (SELECT 1 {by_due} AND o.tenant_id = tenant AND o.due_a
                     ELSE EXISTS (SELECT 1 {by_due} AND o.tenant_id = tenant AND o.due_at <= ?2 AND {is_first}) END
 FROM walk WHERE tenant IS NOT NULL ORDER BY n;
 
+-- Like list_newest_marked, without the marks and ?5.
 -- name: list_newest
 SELECT o.tenant_id, {is_first} FROM {by_time due_at <= ?2 ORDER BY due_at DESC, seq DESC LIMIT +?3} AS o ORDER BY o.due_at DESC, o.seq DESC LIMIT +?3;
 
+-- Like list_oldest_marked, without the mark and ?7.
 -- name: list_oldest
 SELECT o.seq, {is_first} {by_due} AND o.tenant_id = ?3 AND o.due_at <= ?2 ORDER BY o.due_at, o.seq LIMIT +?4;
 
--- Another program may write an empty ordering key, so the scan includes it if ?5 is empty.
+-- Like list_heads_marked, without the mark. Another program may write an empty ordering key, so the scan
+-- includes it if ?5 is empty.
 -- name: list_heads
 WITH RECURSIVE walk(key, n) AS (
     SELECT (SELECT min(o.ordering_key) {by_key} AND o.ordering_key >= iif(?5 = '', '', ?5 || char(0))), 1

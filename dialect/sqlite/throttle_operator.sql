@@ -1,5 +1,5 @@
--- Statements that show throttled consumers and erase their tenants, for SQLite. The PostgreSQL file
--- describes them.
+-- Statements that show throttled consumers and erase their tenants, for SQLite.
+-- The contracts are in ../postgres/throttle_operator.sql.
 
 -- name: is_readable
 SELECT count(*) = 2 FROM sqlite_master WHERE name IN (trim('inbox_stored_throttles', '"'), trim('inbox_stored_rates', '"'));
