@@ -12,7 +12,7 @@ import (
 
 func TestQueriesAreNotSharedBetweenCallers(t *testing.T) {
 	load := func(d dialect.Dialect) dialect.Queries {
-		queries, err := d.Queries("inbox.sql")
+		queries, err := d.Queries("inbox_dedup.sql")
 		require.NoError(t, err)
 		return queries
 	}
@@ -29,7 +29,7 @@ func TestQueriesAreNotSharedBetweenCallers(t *testing.T) {
 	custom.SQL = files
 
 	for _, statement := range []string{"SELECT 1", "SELECT 2"} {
-		files["inbox.sql"] = &fstest.MapFile{Data: []byte("-- name: probe\n" + statement)}
+		files["inbox_dedup.sql"] = &fstest.MapFile{Data: []byte("-- name: probe\n" + statement)}
 		require.Equal(t, dialect.Queries{"probe": statement}, load(custom))
 	}
 }

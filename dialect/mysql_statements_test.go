@@ -16,7 +16,7 @@ import (
 func TestB3_MySQLReadsEachListOnce(t *testing.T) {
 	files, err := fs.Glob(dialect.MySQL.SQL, "*.sql")
 	require.NoError(t, err)
-	require.Contains(t, files, "stored.sql")
+	require.Contains(t, files, "inbox_sqlqueue.sql")
 
 	for _, file := range files {
 		queries, err := dialect.MySQL.Queries(file)

@@ -63,7 +63,7 @@ func TestD4_CopyOfABuiltInDialectLoads(t *testing.T) {
 	for _, d := range builtIn {
 		copied := withFile(t, d, "notes.txt", "not SQL")
 
-		queries, err := copied.Load("inbox.sql")
+		queries, err := copied.Load("inbox_dedup.sql")
 		require.NoError(t, err, d.Name)
 		require.NotEmpty(t, queries["insert_inbox_row"])
 		require.Empty(t, copied.Unknown())
@@ -74,27 +74,27 @@ func TestD4_CopyOfABuiltInDialectLoads(t *testing.T) {
 func TestD4_IncompleteDialectDoesNotLoad(t *testing.T) {
 	for _, d := range builtIn {
 		t.Run(d.Name+"/mistyped statement", func(t *testing.T) {
-			text := strings.Replace(readFile(t, d, "fence.sql"), "-- name: mark_claimed_dead\n", "-- name: mark_claimed_ded\n", 1)
-			changed := withFile(t, d, "fence.sql", text)
+			text := strings.Replace(readFile(t, d, "inbox_retries.sql"), "-- name: mark_claimed_dead\n", "-- name: mark_claimed_ded\n", 1)
+			changed := withFile(t, d, "inbox_retries.sql", text)
 
 			_, err := changed.Load("outbox.sql")
-			require.EqualError(t, err, "dialect "+d.Name+" is incomplete; port these statements of the built-in dialect "+d.Name+": fence.sql: mark_claimed_dead")
-			require.Equal(t, []string{"fence.sql: mark_claimed_ded"}, changed.Unknown())
+			require.EqualError(t, err, "dialect "+d.Name+" is incomplete; port these statements of the built-in dialect "+d.Name+": inbox_retries.sql: mark_claimed_dead")
+			require.Equal(t, []string{"inbox_retries.sql: mark_claimed_ded"}, changed.Unknown())
 		})
 
 		t.Run(d.Name+"/missing file", func(t *testing.T) {
-			_, err := withFile(t, d, "retry.sql", "").Load("inbox.sql")
-			require.ErrorContains(t, err, "retry.sql: upsert_retry")
+			_, err := withFile(t, d, "inbox_retries.sql", "").Load("inbox_dedup.sql")
+			require.ErrorContains(t, err, "inbox_retries.sql: upsert_retry")
 		})
 	}
 }
 
 // A statement that only one database needs is as necessary there as any other.
 func TestD4_StatementOfOneDatabaseIsRequiredInItsCopies(t *testing.T) {
-	text := strings.Replace(readFile(t, dialect.SQLite, "fence.sql"), "-- name: mark_inbox_rows_processed\n", "-- name: other\n", 1)
+	text := strings.Replace(readFile(t, dialect.SQLite, "inbox_dedup.sql"), "-- name: mark_inbox_rows_processed\n", "-- name: other\n", 1)
 
-	_, err := withFile(t, dialect.SQLite, "fence.sql", text).Load("inbox.sql")
-	require.ErrorContains(t, err, "fence.sql: mark_inbox_rows_processed")
+	_, err := withFile(t, dialect.SQLite, "inbox_dedup.sql", text).Load("inbox_dedup.sql")
+	require.ErrorContains(t, err, "inbox_dedup.sql: mark_inbox_rows_processed")
 }
 
 // statements maps "file: name" to the file, for each statement of d.
@@ -117,8 +117,8 @@ func statements(t *testing.T, d dialect.Dialect) map[string]string {
 // Each store loads its files into one map, where statements with the same name would collide.
 func TestD4_NamesAreUniqueInAStore(t *testing.T) {
 	for _, files := range []string{
-		"inbox.sql batch.sql leased.sql fence.sql dead.sql retry.sql consumer.sql find.sql failures.sql edit.sql",
-		"outbox.sql failures.sql find.sql hasten.sql edit.sql",
+		"inboxstore.sql database.sql",
+		"outbox.sql outbox_operator.sql",
 	} {
 		for _, d := range builtIn {
 			in := map[string]string{}
@@ -138,6 +138,6 @@ func TestD4_ZeroDialect(t *testing.T) {
 	for _, r := range testutil.CallEveryMethod(t.Context(), dialect.Dialect{}) {
 		require.Nil(t, r.Panicked, r.Method)
 	}
-	_, err := dialect.Dialect{}.Load("inbox.sql")
+	_, err := dialect.Dialect{}.Load("inbox_dedup.sql")
 	require.ErrorContains(t, err, "use dialect.Postgres, dialect.SQLite or dialect.MySQL")
 }

@@ -64,7 +64,7 @@ func TestD2_RewriteQuotesAndQualifies(t *testing.T) {
 func TestD2_EveryStatementFollowsTheNames(t *testing.T) {
 	names := dialect.Names{Schema: "s", Inbox: "aaa", Stored: "ddd", Failures: "eee", Outbox: "bbb", Version: "ccc"}
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite} {
-		for _, file := range []string{"inbox.sql", "outbox.sql"} {
+		for _, file := range []string{"inbox_dedup.sql", "outbox.sql"} {
 			queries, err := d.WithNames(names).Queries(file)
 			require.NoError(t, err)
 			require.NotEmpty(t, queries)

@@ -47,7 +47,7 @@ var key = inbox.Key{Consumer: "c", MessageID: "m"}
 
 func TestD4_FaultsAreReportedAtOnceAndByEveryCall(t *testing.T) {
 	d := dialect.SQLite
-	d.SQL = fstest.MapFS{"inbox.sql": {Data: []byte("-- name: insert_inbox_row\nSELECT 1;")}}
+	d.SQL = fstest.MapFS{"inbox_dedup.sql": {Data: []byte("-- name: insert_inbox_row\nSELECT 1;")}}
 
 	store := inboxstore.New(uow.New(uow.SQL(openEmpty(t)), d), inboxstore.LockWait(0))
 

@@ -8,7 +8,7 @@ import (
 
 // This file chooses the insert statement for a dialect, and builds its arguments. There are four variants. Payloads
 // travel as one binary argument or as hexadecimal text, and each form has a cheaper statement for a single row. The
-// order of the arguments is that of the statement's parameters in the dialect's outbox.sql or stored.sql.
+// order of the arguments is that of the statement's parameters in the dialect's outbox.sql or inbox_sqlqueue.sql.
 
 // dedupStatements describes how a dialect appends rows.
 type dedupStatements struct {

@@ -12,7 +12,7 @@ import (
 )
 
 // Accepted messages are claimed, released and renewed like outbox messages, so these statements in outbox.sql and
-// stored.sql must stay in sync.
+// inbox_sqlqueue.sql must stay in sync.
 func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	asOutbox := strings.NewReplacer("inbox_stored", "outbox_messages", "'accepted'", "'pending'")
 	consumerSubject := regexp.MustCompile(`([a-z]\.)?consumer = [$?]11(::text)? AND |consumer, ` +
@@ -27,7 +27,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	keysAfter := regexp.MustCompile(`(?s)\(SELECT (''|CAST\(\$11 AS BINARY\)) AS (nothing|queue) UNION` +
 		`.*?y\.lane > (CONCAT\()?(walk\.\w+)(, a\.nothing\))?`)
 
-	// With row locks, the renewal in stored.sql skips rows that a handler has locked.
+	// With row locks, the renewal in inbox_sqlqueue.sql skips rows that a handler has locked.
 	// Compare only its assignment and conditions.
 	renewal := regexp.MustCompile(`(lease_until = .+?)(?: FROM| WHERE|;|$)|(lease_token = g\.lease_token)|(state = 'leased')`)
 
@@ -56,7 +56,7 @@ func TestQueueHasTheStatementsOfTheOutbox(t *testing.T) {
 	for _, d := range []dialect.Dialect{dialect.Postgres, dialect.SQLite, dialect.MySQL} {
 		outbox, err := d.Load("outbox.sql")
 		require.NoError(t, err)
-		stored, err := d.Load("stored.sql")
+		stored, err := d.Load("inbox_sqlqueue.sql")
 		require.NoError(t, err)
 
 		ownKeys := mainQueue.ReplaceAllString(stored["claim_due_keys"], "$1$2")

@@ -76,9 +76,7 @@ func (w *UnitOfWork) loadQueries() {
 	w.warningsQuery = database["list_warnings"]
 	w.sequencesQuery = database["list_sequence_warnings"]
 	w.rowSecurityQuery = database["list_row_security_tables"]
-
-	inbox, _ := w.dialect.Queries("inbox.sql")
-	w.isolationQuery = inbox["read_isolation_level"]
+	w.isolationQuery = database["read_isolation_level"]
 
 	// The table resolver protects the stores from a change of search_path. It is needed only if the configured table
 	// names have no schema.

@@ -22,9 +22,6 @@ ON a.box = $1 AND a.name = UNHEX(g.name) AND a.message_id = UNHEX(g.id) AND a.fa
 {whole} SELECT {collect} FROM {gone} {lock a} SKIP LOCKED;
 DELETE a FROM {gone}
 
--- name: lock_leased
-SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE SKIP LOCKED;
-
 -- name: insert_inbox_attempt
 {insert} VALUES ('inbox', $1, $2, {now}, $3, $4, $5);
 SELECT name, message_id FROM inbox_schema_attempts FORCE INDEX (PRIMARY)

@@ -40,3 +40,7 @@ SELECT 'sequence',
        CONCAT('run: INSERT INTO inbox_stored_numbers (id) VALUES (', i.n, ')')
 FROM (SELECT MAX(seq) DIV 1048576 + 1 AS n FROM inbox_stored) AS i
 WHERE i.n - 1 > (SELECT COALESCE(MAX(id), 0) FROM inbox_stored_numbers);
+
+-- It returns the level of the connection.
+-- name: read_isolation_level
+SELECT LOWER(REPLACE(/*!80000 @@transaction_isolation *//*M! @@tx_isolation */, '-', ' '));

@@ -1,4 +1,4 @@
--- Statements that cancel and reschedule stored inbox messages, for MySQL and MariaDB.
+-- Statements of package cancel, which cancels and reschedules stored messages, for MySQL and MariaDB.
 -- The contracts are in ../postgres/inbox_cancel.sql.
 
 -- name: lock_row_in_state
@@ -24,8 +24,3 @@ SET consumer = $2, state = 'canceled', finished_at = $3, rejections = 0, lane = 
     lease_token = NULL, lease_owner = NULL, lease_until = NULL, erased_at = NULL, stripped = FALSE,
     expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = $1;
-
--- name: set_inbox_row_processed
-UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = $4,
-    digest = COALESCE(digest, $5)
-WHERE consumer = $1 AND message_id = $2 AND state = $3;

@@ -1,4 +1,4 @@
--- Statements that erase the data of inbox messages, for MySQL and MariaDB.
+-- Statements of package erase, which erases the data of inbox messages, for MySQL and MariaDB.
 -- The contracts are in ../postgres/inbox_erase.sql.
 
 -- name: scan_messages
@@ -86,25 +86,6 @@ UPDATE {messages $1} {inbox_row} SET m.digest = NULL WHERE m.digest IS NOT NULL;
 -- name: read_payload
 SELECT payload FROM inbox_stored WHERE seq = $1;
 
--- name: find_messages
-{whole} {select_deep} 'taken', m.consumer, m.state, 0, '', m.tenant_id, COALESCE(m.idempotency_key, ''), 0, '', m.recorded_at, NULL, m.lease_until, k.now, FALSE, FALSE, COALESCE(m.digest, 0),
-       m.message_id
-FROM {message_ids} STRAIGHT_JOIN {consumers_in inbox_messages FORCE INDEX (PRIMARY)}
-STRAIGHT_JOIN inbox_messages AS m FORCE INDEX (PRIMARY) ON m.consumer = k.consumer AND m.message_id = g.id
-UNION ALL
-SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, COALESCE(o.idempotency_key, ''), o.rejections, COALESCE(o.last_error, ''),
-       o.due_at, o.finished_at, o.lease_until, k.now, o.erased_at IS NOT NULL, o.stripped, COALESCE(o.digest, 0), o.message_id
-FROM {message_ids} STRAIGHT_JOIN {queues}
-STRAIGHT_JOIN inbox_stored AS o FORCE INDEX (inbox_stored_id) ON o.consumer = k.consumer AND o.message_id = g.id
-UNION ALL
-SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error, f.last_failed_at, NULL, NULL, k.now, FALSE, FALSE, 0, f.message_id
-FROM {message_ids} STRAIGHT_JOIN {consumers_in inbox_failures FORCE INDEX (PRIMARY)}
-STRAIGHT_JOIN inbox_failures AS f FORCE INDEX (PRIMARY) ON f.consumer = k.consumer AND f.message_id = g.id
-ORDER BY 2, 4;
-
--- part: message_ids
-JSON_TABLE($1, '$[*]' COLUMNS (id VARBINARY(255) PATH '$')) AS g
-
 -- name: count_listed_attempts
 SELECT g.consumer, g.id, a.tenant_id, COUNT(*) FROM {messages $1} {attempts} GROUP BY g.consumer, g.id, a.tenant_id;
 
@@ -134,3 +115,19 @@ UPDATE {seqs $1} {row inbox_stored} SET {erased}, last_error = NULL;
 
 -- name: delete_listed_attempts
 DELETE a FROM {messages $1} {attempts} WHERE LENGTH($2) = 0 OR a.tenant_id IN ('', $2);
+
+-- name: has_throttle_tables
+SELECT {is_visible inbox_stored_throttles} OR {is_visible inbox_stored_rates},
+       EXISTS (SELECT 1 {indexes_of inbox_stored} AND index_name = {name_of inbox_stored_tenant_due});
+
+-- name: list_consumers_of_tenant
+SELECT consumer FROM inbox_stored_rates FORCE INDEX (PRIMARY) WHERE tenant_id = $1
+UNION
+SELECT consumer FROM inbox_stored_throttles WHERE last_tenant = $1
+ORDER BY consumer;
+
+-- name: clear_last_tenant
+UPDATE inbox_stored_throttles SET last_tenant = IF(last_tenant = $2, '', last_tenant) WHERE consumer = $1;
+
+-- name: delete_rate
+DELETE FROM inbox_stored_rates WHERE consumer = $1 AND tenant_id = $2;

@@ -1,4 +1,4 @@
--- Statements that delete one consumer's inbox rows, for MySQL and MariaDB.
+-- Statements of package forget, which deletes one consumer's inbox rows, for MySQL and MariaDB.
 -- The contracts are in ../postgres/inbox_forget.sql.
 --
 -- They run at Read Committed.

@@ -190,7 +190,7 @@ o.lease_token = NULL, o.lease_owner = NULL, o.lease_until = NULL
 -- part: delayed
 IF(g.delay > 0, GREATEST(o.due_at, {now} + g.delay), o.due_at)
 
--- The next SQL fragments (parts) implement the queue operations that outbox.sql and stored.sql
+-- The next SQL fragments (parts) implement the queue operations that outbox.sql and inbox_sqlqueue.sql
 -- share. Each of those files defines these parts:
 --   - {table}: the table of the queue.
 --   - {waiting}: the stored state of unclaimed rows.
@@ -311,3 +311,38 @@ SUBSTRING({1}.consumer, INSTR({1}.consumer, '/') + 1)
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}
     AND ({after_service h} = {last_segment h.consumer}
          OR {not_in_queue {after_service h}} AND {not_in_queue {retry_queue {after_service h}}}))
+
+-- Locks the dead row with sequence number $1 by updating it. The UPDATE increments attempt only so
+-- that the row counts as affected: with most driver settings, an unchanged row does not. The replay
+-- or requeue that follows the edit resets attempt to 0.
+-- part: hold_dead
+FORCE INDEX (PRIMARY) SET attempt = attempt + 1 WHERE seq = $1 AND state = 'dead'
+
+-- Sets the payload $2 and the metadata $3 of the dead row $1. A NULL argument keeps the current
+-- value.
+-- part: change_dead
+FORCE INDEX (PRIMARY) SET payload = COALESCE($2, payload), metadata = COALESCE($3, metadata) WHERE seq = $1 AND state = 'dead'
+
+-- The finished_at value for the saved original of an edited message. It is 30 days from now, so
+-- that the purge keeps the original for at least that long.
+-- part: original_until
+{now} + 2592000000000
+
+-- part: only_waited
+({1}.last_error IS NULL AND {is_retry_queue {1}.consumer})
+
+-- part: purge_cursor
+IF({1} > 0, {1}, -9223372036854775807)
+
+-- Collects a chunk of finished rows in @inbox_gone and locks it. {1} is the start of the query, up to its
+-- conditions on the row o. $5 is the state.
+-- part: lock_finished
+{whole} SELECT JSON_ARRAYAGG(seq) INTO @inbox_gone FROM (
+    SELECT o.seq FROM {1} o.state = $5 AND o.finished_at < $1 AND (o.finished_at > {purge_cursor $3} OR o.finished_at = $3 AND o.seq >= $4)
+    ORDER BY o.finished_at, o.seq LIMIT $2 FOR UPDATE SKIP LOCKED) AS old
+
+-- The catalog omits a table on which the user has no privilege.
+-- part: is_visible
+EXISTS (SELECT 1 FROM information_schema.tables
+        WHERE table_schema = IF(LOCATE('.', '{1}') > 0, REPLACE(SUBSTRING_INDEX('{1}', '.', 1), '`', ''), DATABASE())
+          AND table_name = REPLACE(SUBSTRING_INDEX('{1}', '.', -1), '`', ''))

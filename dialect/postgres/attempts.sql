@@ -7,13 +7,6 @@
 -- name: lock_attempts_table
 LOCK TABLE inbox_schema_attempts IN ROW EXCLUSIVE MODE NOWAIT;
 
--- Locks a row of inbox_stored and returns it if the lease is still held. Returns no row if another
--- transaction has locked it.
---
--- Arguments: $1 sequence number, $2 lease token.
--- name: lock_leased
-SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased' FOR UPDATE SKIP LOCKED;
-
 -- Adds an inbox entry. Returns its name and message ID if the message may now have too many entries.
 --
 -- At Serializable, the entries are not counted, because reading them would make the transactions of

@@ -147,3 +147,7 @@ SELECT 'time-outs', format('%s is %s: if a handler exceeds this timeout, its tra
        'make sure that every handler takes less time than this timeout, or raise the timeout for the service''s role'
 FROM pg_catalog.pg_settings
 WHERE name IN ('statement_timeout', 'idle_in_transaction_session_timeout', 'transaction_timeout') AND setting::bigint BETWEEN 1 AND 30000;
+
+-- Returns the isolation level of the current transaction.
+-- name: read_isolation_level
+SELECT current_setting('transaction_isolation');

@@ -1,13 +1,6 @@
--- Statements that cancel and reschedule stored inbox messages, for PostgreSQL.
+-- Statements of package cancel, which cancels and reschedules stored messages, for PostgreSQL.
 --
 -- Times are microseconds since the Unix epoch.
-
--- Sets the transaction's lock timeout and returns the previous value.
---
--- Arguments: $1 timeout, such as '5000ms'.
--- name: swap_lock_timeout
-WITH old AS MATERIALIZED (SELECT current_setting('lock_timeout') AS value)
-SELECT concat(value, left(set_config('lock_timeout', $1::text, true), 0)) FROM old;
 
 -- Locks a row and returns its metadata. It returns no row if the state has changed.
 --
@@ -16,8 +9,8 @@ SELECT concat(value, left(set_config('lock_timeout', $1::text, true), 0)) FROM o
 SELECT metadata FROM inbox_stored WHERE seq = $1::bigint AND state = $2::text FOR UPDATE;
 
 -- Ends the lease of a message that is claimed but has not started, and takes back the claim's count. It
--- affects no row if the lease owner lacks the suffix (see mark_started in fence.sql), or if the row is
--- locked, as it is by the transaction of its handler.
+-- affects no row if the lease owner lacks the suffix (see mark_started in inbox_subscriber.sql), or if the
+-- row is locked, as it is by the transaction of its handler.
 --
 -- Arguments: $1 sequence number, $2 suffix.
 -- name: release_unstarted_claim
@@ -39,13 +32,3 @@ SET consumer = $2::text, state = 'canceled', finished_at = 'epoch'::timestamptz 
     lease_token = NULL, lease_owner = NULL, lease_until = NULL, erased_at = NULL, stripped = false,
     expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = $1::bigint;
-
--- Marks a message's inbox row as processed and ends its lease. It affects no row if the state has
--- changed.
---
--- Arguments: $1 consumer, $2 message ID, $3 expected state, $4 record time, $5 digest for a row
--- that has none, or NULL.
--- name: set_inbox_row_processed
-UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = 'epoch'::timestamptz + $4::bigint * interval '1 microsecond',
-    digest = coalesce(digest, CAST($5 AS bigint))
-WHERE consumer = $1::text AND message_id = $2::text AND state::text = $3::text;

@@ -1,5 +1,4 @@
--- Statements that erase the data of inbox messages, for PostgreSQL. Erasing also uses the
--- statements of inbox_cancel.sql and find.sql.
+-- Statements of package erase, which erases the data of inbox messages, for PostgreSQL.
 --
 -- No index starts with the tenant, so the scan statements read a table in pages. The first three return
 -- every row of a page with these columns: sequence number or 0, consumer or queue name, message ID,
@@ -55,7 +54,7 @@ ORDER BY m.consumer, m.message_id LIMIT $3::int;
 SELECT consumer FROM {consumers_of inbox_messages} AS k;
 
 -- Counts the recorded attempts of a message ID. Columns: consumer, tenant and count. Like the
--- statements in find.sql, it skips from one consumer to the next in the index.
+-- statements in inbox_facts.sql, it skips from one consumer to the next in the index.
 --
 -- Arguments: $1 message ID.
 -- name: count_attempts
@@ -113,32 +112,7 @@ WHERE m.consumer = ANY (ARRAY[g.consumer]) AND m.message_id BETWEEN g.id AND g.i
 -- name: read_payload
 SELECT payload FROM inbox_stored WHERE seq = $1::bigint;
 
--- The remaining statements erase a page of messages.
-
--- Like find_message for several IDs. The message ID is an extra last column.
---
--- Arguments: $1 JSON array of distinct message IDs.
--- name: find_messages
-SELECT 'taken', m.consumer, m.state::text, 0::bigint, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
-       (extract(epoch FROM m.recorded_at) * 1000000)::bigint, NULL::bigint, (extract(epoch FROM m.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, false, false, coalesce(m.digest, 0), m.message_id
-FROM {consumers_of inbox_messages} AS k CROSS JOIN json_array_elements_text($1::text::json) AS g(id) CROSS JOIN LATERAL (
-    SELECT * FROM inbox_messages WHERE consumer = k.consumer AND message_id = g.id OFFSET 0) AS m
-UNION ALL
-SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
-       (extract(epoch FROM least(greatest(o.due_at, '0001-01-01'), '9999-12-31')) * 1000000)::bigint,
-       (extract(epoch FROM o.finished_at) * 1000000)::bigint, (extract(epoch FROM o.lease_until) * 1000000)::bigint,
-       (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, o.erased_at IS NOT NULL, o.stripped, coalesce(o.digest, 0),
-       o.message_id
-FROM {consumers_of inbox_stored} AS k CROSS JOIN json_array_elements_text($1::text::json) AS g(id) CROSS JOIN LATERAL (
-    SELECT * FROM inbox_stored WHERE consumer = k.consumer AND message_id = g.id OFFSET 0) AS o
-UNION ALL
-SELECT 'failed', f.consumer, '', 0::bigint, f.topic, '', '', f.attempts, f.last_error,
-       (extract(epoch FROM f.last_failed_at) * 1000000)::bigint, NULL::bigint, NULL::bigint, (extract(epoch FROM statement_timestamp()) * 1000000)::bigint, false, false, 0,
-       f.message_id
-FROM {consumers_of inbox_failures} AS k CROSS JOIN json_array_elements_text($1::text::json) AS g(id) CROSS JOIN LATERAL (
-    SELECT * FROM inbox_failures WHERE consumer = k.consumer AND message_id = g.id OFFSET 0) AS f
-ORDER BY 2, 4;
+-- The next statements erase a page of messages.
 
 -- Counts the recorded attempts of the listed messages. Columns: consumer, message ID, tenant and count.
 --
@@ -203,3 +177,31 @@ WHERE ctid = ANY (ARRAY(
         SELECT a.ctid, a.tenant_id FROM inbox_schema_attempts AS a WHERE a.box = 'inbox' AND a.name = g.consumer AND a.message_id BETWEEN g.id AND g.id
         ORDER BY a.message_id DESC, a.failed_at DESC OFFSET 0) AS found
     WHERE length($2::text) = 0 OR found.tenant_id IN ('', $2::text)));
+
+-- The remaining statements erase a tenant from the tables of migrations/optional/throttle.sql. Most
+-- databases lack those, so the caller runs has_throttle_tables first.
+
+-- Reports whether the catalog lists one of the tables, whatever the role's privileges. The second column
+-- is for a database whose catalog hides tables from the role, and reports whether the throttle's indexes
+-- exist.
+-- name: has_throttle_tables
+SELECT count(*) > 0, false FROM pg_catalog.pg_class
+WHERE oid IN (to_regclass('inbox_stored_throttles'), to_regclass('inbox_stored_rates'))
+  AND relnamespace = (SELECT relnamespace FROM pg_catalog.pg_class WHERE oid = to_regclass('inbox_stored'));
+
+-- Returns the consumers whose rows name the tenant $1.
+-- name: list_consumers_of_tenant
+SELECT consumer FROM inbox_stored_rates WHERE tenant_id = $1::text
+UNION
+(SELECT consumer FROM inbox_stored_throttles WHERE last_tenant = $1::text ORDER BY consumer)
+ORDER BY consumer;
+
+-- Locks the row of the consumer $1, and clears its last tenant if that is $2.
+-- name: clear_last_tenant
+UPDATE inbox_stored_throttles SET last_tenant = coalesce(nullif(last_tenant, $2::text), '') WHERE consumer = $1::text;
+
+-- Deletes a tenant's rate.
+--
+-- Arguments: $1 consumer, $2 tenant.
+-- name: delete_rate
+DELETE FROM inbox_stored_rates WHERE consumer = $1::text AND tenant_id = $2::text;

@@ -1,5 +1,6 @@
--- Statements that delete one consumer's inbox rows, for PostgreSQL. Forgetting also uses the
--- statements that purge related rows. Times are microseconds since the Unix epoch.
+-- Statements of package forget, which deletes one consumer's inbox rows, for PostgreSQL.
+--
+-- Times are microseconds since the Unix epoch.
 
 -- Returns the other transactions that have written to inbox_messages and have not ended. A running
 -- handler's inbox row is invisible, so the store waits for these. A dialect whose list_rows_to_forget

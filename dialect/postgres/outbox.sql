@@ -55,8 +55,8 @@ SELECT coalesce(pg_sequence_last_value(pg_get_serial_sequence('outbox_messages',
 -- deadlock.
 --
 -- If another transaction has inserted the same message, the statement waits on the unique index.
--- lock_timeout limits the wait and is restored afterward, as in insert_inbox_row in inbox.sql. ON CONFLICT
--- has no target, so it covers both unique indexes and a conflict never aborts the transaction.
+-- lock_timeout limits the wait and is restored afterward, as in insert_inbox_row in inbox_dedup.sql. ON
+-- CONFLICT has no target, so it covers both unique indexes and a conflict never aborts the transaction.
 --
 -- MySQL has append_hex instead, which lacks $3. Each message then has the field payload, in hexadecimal.
 -- name: append_binary

@@ -6,7 +6,7 @@
 -- part: newline
 strpos(o.last_error, chr(10))
 
--- Whether the row o is the original of an edited message; see edit.sql. The first line of its last
+-- Whether the row o is the original of an edited message; see inbox_operator.sql. The first line of its last
 -- error is the editor's name.
 -- part: original
 (o.state = 'forwarded' AND o.attempt = 0 AND o.topic LIKE '% (as it was %)' AND {newline} > 0)

@@ -73,3 +73,25 @@ substr({1}.consumer, strpos({1}.consumer, '/') + 1)
 -- SELECT. A member of pg_read_all_data and pg_write_all_data has SELECT and UPDATE, but no USAGE.
 -- part: may_use_sequence
 (has_sequence_privilege({1}, 'USAGE') OR (has_sequence_privilege({1}, 'SELECT') AND has_sequence_privilege({1}, 'UPDATE')))
+
+-- Whether the row {1} holds a broker's message that has never failed.
+-- part: only_waited
+({1}.last_error IS NULL AND {is_retry_queue {1}.consumer})
+
+-- The time in the argument {1} of a purge.
+-- part: purge_time
+('epoch'::timestamptz + {1}::bigint * interval '1 microsecond')
+
+-- The time of a purge's cursor {1}. 0 or less selects the start.
+-- part: purge_cursor
+CASE WHEN {1}::bigint > 0 THEN {purge_time {1}} ELSE '-infinity' END
+
+-- The time {1} as a purge returns it, in microseconds since the Unix epoch.
+-- part: purge_micros
+(extract(epoch FROM greatest({1}, 'epoch')) * 1000000)::bigint
+
+-- Deletes the rows m of the table {1} that the query old has located.
+-- part: delete_old
+DELETE FROM {1} AS m
+USING unnest(ARRAY(SELECT part FROM old), ARRAY(SELECT place FROM old)) AS o(part, place)
+WHERE m.ctid = o.place AND m.tableoid = o.part

@@ -84,8 +84,8 @@ generate_subscripts(ARRAY[0], 1)
 -- part: stored_by_id
 (SELECT s.* FROM inbox_stored AS s, {by_index} WHERE {1} ORDER BY s.message_id LIMIT 1) AS stored
 
--- Sets lock_timeout to {1} for the rest of the transaction; see insert_inbox_row in inbox.sql. The limit
--- is capped at 75% of statement_timeout, because reaching that would count as a failed delivery. The
+-- Sets lock_timeout to {1} for the rest of the transaction; see insert_inbox_row in inbox_dedup.sql. The
+-- limit is capped at 75% of statement_timeout, because reaching that would count as a failed delivery. The
 -- arithmetic uses float8, because each connection would spend a millisecond on resolving numeric's
 -- operators.
 -- part: limit_lock_wait
@@ -143,7 +143,7 @@ coalesce({1}.lease_until, {1}.due_at)
 -- Restores the planner settings that use_indexes has changed.
 --
 -- Arguments: $1 the previous settings, as use_indexes returned them. The result is ignored.
--- mark_processed_one_restoring in fence.sql repeats this list.
+-- mark_processed_one_restoring in inbox_dedup.sql repeats this list.
 -- name: restore_settings
 SELECT concat(set_config('jit', s[1], true), set_config('plan_cache_mode', s[2], true), set_config('enable_seqscan', s[3], true),
               set_config('enable_bitmapscan', s[4], true), set_config('enable_sort', s[5], true),

@@ -11,9 +11,9 @@ FROM outbox_messages AS e
 WHERE e.state IN ('pending', 'leased') AND e.ordering_key >= o.ordering_key AND e.ordering_key <= o.ordering_key
 ORDER BY e.ordering_key, e.seq LIMIT 1
 
--- Returns the sequence numbers of those unclaimed rows that wait for another row with their ordering
--- key. The rule for the consumer's other queue is that of the claim in stored.sql. The generated key
--- of a paused backlog does not count; see rowformat.BacklogKey.
+-- Returns the sequence numbers of those unclaimed rows that wait for another row with their ordering key.
+-- The rule for the consumer's other queue is that of the claim in inbox_sqlqueue.sql. The generated key of
+-- a paused backlog does not count; see rowformat.BacklogKey.
 --
 -- Arguments: $1 JSON array of sequence numbers.
 -- name: list_inbox_blocked

@@ -104,9 +104,9 @@ coalesce(o.ordering_key, '')
 -- part: head_of
 AND e.state IN ('accepted', 'leased') AND e.ordering_key BETWEEN {1} AND {1} ORDER BY e.ordering_key, e.seq LIMIT 1
 
--- Whether no other row blocks the ordering key of the unclaimed row o; see and_in_order in stored.sql. It
--- ignores marks, so that no row is overtaken. It reads backward, so that a blocked row passes no finished
--- rows.
+-- Whether no other row blocks the ordering key of the unclaimed row o; see and_in_order in
+-- inbox_sqlqueue.sql. It ignores marks, so that no row is overtaken. It reads backward, so that a blocked
+-- row passes no finished rows.
 -- part: is_first
 (o.ordering_key IS NULL
  OR (SELECT true FROM inbox_stored AS e
@@ -218,8 +218,8 @@ ORDER BY due_at, seq;
 -- part: from_mark
 (o.due_at, o.seq) >= ({marked_due $6}, $7::bigint)
 
--- Leases the rows in the JSON array $3 that are in the state $4, and are due or have an expired lease. It skips
--- locked rows, and returns the required columns of claim_bounded in stored.sql.
+-- Leases the rows in the JSON array $3 that are in the state $4, and are due or have an expired lease. It
+-- skips locked rows, and returns the required columns of claim_bounded in inbox_sqlqueue.sql.
 --
 -- Further arguments: $5 lease owner, $6 lease token, $7 end of the lease.
 -- name: claim_rows

@@ -6,9 +6,6 @@
 -- part: next_time
 max({now}, coalesce((SELECT max(a.failed_at) + 1 FROM inbox_schema_attempts AS a WHERE (a.box, a.name, a.message_id) = ({1})), 0))
 
--- name: lock_leased
-SELECT seq FROM inbox_stored WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased';
-
 -- The two statements that add entries return every message, because trim_attempts needs no round trip
 -- here. Their WHERE clause uses the last argument, which some drivers require.
 -- name: insert_inbox_attempt

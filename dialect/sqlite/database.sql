@@ -14,3 +14,7 @@ SELECT 'durability',
        'open the database with _pragma=synchronous(FULL)'
 FROM pragma_synchronous, pragma_database_list AS d
 WHERE d.name = 'main' AND d.file <> '' AND synchronous = 0;
+
+-- Every transaction is serializable on SQLite.
+-- name: read_isolation_level
+SELECT 'serializable';

@@ -1,4 +1,4 @@
--- Statements that cancel and reschedule stored inbox messages, for SQLite.
+-- Statements of package cancel, which cancels and reschedules stored messages, for SQLite.
 -- The contracts are in ../postgres/inbox_cancel.sql.
 
 -- name: lock_row_in_state
@@ -17,8 +17,3 @@ SET consumer = ?2, state = 'canceled', finished_at = ?3, rejections = 0,
     lease_token = NULL, lease_owner = NULL, lease_until = NULL, erased_at = NULL, stripped = 0,
     expired_leases = NULL, first_expired_at = NULL, last_expired_at = NULL
 WHERE seq = ?1;
-
--- name: set_inbox_row_processed
-UPDATE inbox_messages SET state = 'p', receipt = NULL, lease_until = NULL, recorded_at = ?4,
-    digest = coalesce(digest, ?5)
-WHERE consumer = ?1 AND message_id = ?2 AND state = ?3;

@@ -1,4 +1,4 @@
--- Statements that erase the data of inbox messages, for SQLite.
+-- Statements of package erase, which erases the data of inbox messages, for SQLite.
 -- The contracts are in ../postgres/inbox_erase.sql.
 
 -- name: scan_messages
@@ -69,7 +69,7 @@ FROM json_each(?1) AS g CROSS JOIN inbox_messages AS m ON m.consumer = g.value -
 WHERE m.state = 'p'
 ON CONFLICT (consumer, message_id) DO NOTHING;
 
--- Like delete_inbox_rows_of_stored in bulk.sql, it finds its rows again by age.
+-- Like delete_inbox_rows_of_stored in inbox_retries.sql, it finds its rows again by age.
 -- name: erase_digests
 UPDATE inbox_messages INDEXED BY inbox_messages_age SET digest = NULL
 WHERE (recorded_at, rowid) IN (
@@ -79,36 +79,6 @@ WHERE (recorded_at, rowid) IN (
 
 -- name: read_payload
 SELECT payload FROM inbox_stored WHERE seq = ?1;
-
--- name: find_messages
-WITH RECURSIVE taking(consumer) AS (
-    SELECT min(consumer) FROM inbox_messages
-    UNION ALL
-    SELECT (SELECT min(m.consumer) FROM inbox_messages AS m WHERE m.consumer > k.consumer) FROM taking AS k WHERE k.consumer IS NOT NULL
-), storing(consumer) AS (
-    SELECT min(consumer) FROM inbox_stored
-    UNION ALL
-    SELECT (SELECT min(o.consumer) FROM inbox_stored AS o WHERE o.consumer > k.consumer) FROM storing AS k WHERE k.consumer IS NOT NULL
-), failing(consumer) AS (
-    SELECT min(consumer) FROM inbox_failures
-    UNION ALL
-    SELECT (SELECT min(f.consumer) FROM inbox_failures AS f WHERE f.consumer > k.consumer) FROM failing AS k WHERE k.consumer IS NOT NULL
-)
-SELECT 'taken', m.consumer, m.state, 0, '', m.tenant_id, coalesce(m.idempotency_key, ''), 0, '',
-       m.recorded_at, NULL, m.lease_until,
-       {now}, false, false, coalesce(m.digest, 0), m.message_id
-FROM taking AS k CROSS JOIN json_each(?1) AS g CROSS JOIN inbox_messages AS m ON m.consumer = k.consumer AND {selective m.message_id = g.value}
-UNION ALL
-SELECT 'stored', o.consumer, o.state, o.seq, o.topic, o.tenant_id, coalesce(o.idempotency_key, ''), o.rejections, coalesce(o.last_error, ''),
-       o.due_at,
-       o.finished_at, o.lease_until,
-       {now}, o.erased_at IS NOT NULL, o.stripped, coalesce(o.digest, 0), o.message_id
-FROM storing AS k CROSS JOIN json_each(?1) AS g CROSS JOIN inbox_stored AS o ON o.consumer = k.consumer AND {selective o.message_id = g.value}
-UNION ALL
-SELECT 'failed', f.consumer, '', 0, f.topic, '', '', f.attempts, f.last_error,
-       f.last_failed_at, NULL, NULL, {now}, false, false, 0, f.message_id
-FROM failing AS k CROSS JOIN json_each(?1) AS g CROSS JOIN inbox_failures AS f ON f.consumer = k.consumer AND {selective f.message_id = g.value}
-ORDER BY 2, 4;
 
 -- name: count_listed_attempts
 SELECT a.name, a.message_id, a.tenant_id, count(*) FROM {attempts} GROUP BY g.key, a.tenant_id;
@@ -151,3 +121,18 @@ UPDATE inbox_stored AS o SET {erased}, last_error = NULL WHERE {listed ?1};
 DELETE FROM inbox_schema_attempts
 WHERE {selective box = 'inbox'} AND (name, message_id, failed_at) IN (
     SELECT a.name, a.message_id, a.failed_at FROM {attempts} WHERE length(?2) = 0 OR a.tenant_id IN ('', ?2));
+
+-- name: has_throttle_tables
+SELECT count(*) > 0, 0 FROM sqlite_master WHERE name IN (trim('inbox_stored_throttles', '"'), trim('inbox_stored_rates', '"'));
+
+-- name: list_consumers_of_tenant
+SELECT consumer FROM inbox_stored_rates WHERE tenant_id = ?1
+UNION
+SELECT consumer FROM inbox_stored_throttles WHERE last_tenant = ?1
+ORDER BY consumer;
+
+-- name: clear_last_tenant
+UPDATE inbox_stored_throttles SET last_tenant = '' WHERE consumer = ?1 AND last_tenant = ?2;
+
+-- name: delete_rate
+DELETE FROM inbox_stored_rates WHERE consumer = ?1 AND tenant_id = ?2;

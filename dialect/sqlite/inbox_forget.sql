@@ -1,4 +1,4 @@
--- Statements that delete one consumer's inbox rows, for SQLite.
+-- Statements of package forget, which deletes one consumer's inbox rows, for SQLite.
 -- The contracts are in ../postgres/inbox_forget.sql.
 --
 -- A write transaction starts only after those of running handlers have ended.

@@ -55,3 +55,19 @@ substr({1}.consumer, instr({1}.consumer, '/') + 1)
  OR {not_in_queue {last_segment h.consumer}} AND {not_in_queue {retry_queue {last_segment h.consumer}}}
     AND ({after_service h} = {last_segment h.consumer}
          OR {not_in_queue {after_service h}} AND {not_in_queue {retry_queue {after_service h}}}))
+
+-- part: only_waited
+({1}.last_error IS NULL AND {is_retry_queue {1}.consumer})
+
+-- part: purge_cursor
+iif({1} > 0, {1}, -9223372036854775807)
+
+-- Whether a row is in the query old. {1} is its time. Without the range, statistics of an almost
+-- empty table would make a scan seem cheapest.
+-- part: in_old
+rowid IN (SELECT id FROM old) AND {1} BETWEEN (SELECT min(at) FROM old) AND (SELECT max(at) FROM old)
+
+-- Selects a chunk of finished rows o in the state ?5.
+-- part: finished_chunk
+{selective o.state = ?5} AND o.finished_at >= {purge_cursor ?3} AND o.finished_at < ?1 AND (o.finished_at > {purge_cursor ?3} OR +o.seq >= ?4)
+ORDER BY o.finished_at, o.seq LIMIT ?2

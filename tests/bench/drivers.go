@@ -71,7 +71,7 @@ var (
 func plainKey(id string) []any { return []any{consumer, id} }
 
 func sameStaging(t *T) *staging {
-	queries, err := dialect.Postgres.Queries("inbox.sql")
+	queries, err := dialect.Postgres.Queries("inbox_dedup.sql")
 	require.NoError(t, err)
 	require.Contains(t, queries, "insert_inbox_row")
 	return &staging{queries["insert_inbox_row"], func(id string) []any { return []any{"5000ms", consumer, id, "", nil, nil} }, true, true}

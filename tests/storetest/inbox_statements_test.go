@@ -395,7 +395,7 @@ func (s *inboxStatements) purges(t *testing.T) {
 // sharedLookup runs find_stored_keys_and_ids and summarize_stored directly, because the store hides their errors with a
 // fallback.
 func (s *inboxStatements) sharedLookup(t *testing.T) {
-	queries, err := s.work.Dialect().Load("retry.sql")
+	queries, err := s.work.Dialect().Load("inbox_ordering.sql")
 	require.NoError(t, err)
 
 	key := hostileKey("lookup")

@@ -2,7 +2,6 @@ package storetest
 
 import (
 	"context"
-	"io/fs"
 	"testing"
 	"time"
 
@@ -20,14 +19,6 @@ import (
 
 // expiredLeaseError is the error that GiveUp stores for such a message.
 const expiredLeaseError = "given up after its lease had expired"
-
-// skipWithout skips the test if the dialect lacks one of its optional SQL files.
-func (b *storedBench) skipWithout(t *testing.T, file string) {
-	t.Helper()
-	if _, err := fs.Stat(b.work.Dialect().SQL, file); err != nil {
-		t.Skipf("the dialect lacks %s", file)
-	}
-}
 
 // hungDelivery is the delivery of a message whose handler has not returned.
 type hungDelivery struct {
@@ -76,7 +67,6 @@ func (b *storedBench) giveUp(t *testing.T, seqs ...int64) int {
 
 // GiveUp takes a lease only after it has expired. The dead message has its payload, and can be replayed.
 func expiredLeaseIsGivenUp(t *testing.T, b *storedBench) {
-	b.skipWithout(t, "lifecycle.sql")
 	e := inboxEnvelope("a")
 	e.Message.Payload = []byte("order 4711")
 	hung := b.hang(t, e)
@@ -110,7 +100,6 @@ func expiredLeaseIsGivenUp(t *testing.T, b *storedBench) {
 
 // Of several messages that have never failed, GiveUp changes only those whose lease has expired.
 func pageOfExpiredLeasesIsGivenUp(t *testing.T, b *storedBench) {
-	b.skipWithout(t, "lifecycle.sql")
 	var seqs []int64
 	for _, id := range []string{"expired 1", "expired 2"} {
 		seqs = append(seqs, b.hang(t, inboxEnvelope(id)).seq)
@@ -135,7 +124,6 @@ func pageOfExpiredLeasesIsGivenUp(t *testing.T, b *storedBench) {
 
 // In one call, each message gets the error that applies to it.
 func givenUpMessagesGetTheirOwnErrors(t *testing.T, b *storedBench) {
-	b.skipWithout(t, "lifecycle.sql")
 	var seqs []int64
 	for _, id := range []string{"expired", "failed", "waiting"} {
 		seqs = append(seqs, b.hang(t, inboxEnvelope(id)).seq)
@@ -159,7 +147,6 @@ func givenUpMessagesGetTheirOwnErrors(t *testing.T, b *storedBench) {
 
 // A delivery that continues after its message was given up can neither commit nor change the dead message.
 func givenUpHolderChangesNothing(t *testing.T, b *storedBench) {
-	b.skipWithout(t, "lifecycle.sql")
 	hung := b.hang(t, inboxEnvelope("a"))
 	b.expireLeases(t)
 	require.Equal(t, 1, b.giveUp(t, hung.seq))
@@ -191,7 +178,6 @@ func givenUpHolderChangesNothing(t *testing.T, b *storedBench) {
 // A handler's lease expires while its transaction is open, because the row lock replaces the renewals. That
 // transaction can still commit, so GiveUp skips the message, and does not wait indefinitely.
 func giveUpSkipsAnOpenTransaction(t *testing.T, b *storedBench) {
-	b.skipWithout(t, "bulk.sql")
 	hung := b.hang(t, inboxEnvelope("a"))
 	b.expireLeases(t)
 

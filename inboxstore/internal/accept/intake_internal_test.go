@@ -28,7 +28,7 @@ func messageWithKeys(keys ...string) *message.Message {
 func TestB18_IntakeRecognizesOnlyAnUnchangedRedelivery(t *testing.T) {
 	in := rowformat.Intake{Consumer: "billing", MessageID: "m", Digest: 1}
 	q := IntakeQueue{
-		Queue: &Queue{dedup: dedup.NewTable(sqlrun.New(testdb.New(t).Work, "consumer.sql"), nil, time.Second)},
+		Queue: &Queue{dedup: dedup.NewTable(sqlrun.NewLoader(testdb.New(t).Work), nil, time.Second)},
 		opts:  delivery.IntakeOptions{Intake: in, AckIfStoredUnchanged: true},
 	}
 	plain := messageWithKeys()

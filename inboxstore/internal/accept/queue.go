@@ -47,8 +47,9 @@ type Parts struct {
 	Retries   *retries.Transitions
 }
 
-// NewQueue returns the queue whose statements db runs.
-func NewQueue(db *sqlrun.Runner, parts Parts) *Queue {
+// NewQueue returns the queue.
+func NewQueue(files *sqlrun.Loader, parts Parts) *Queue {
+	db := files.Load("inbox_accept.sql")
 	return &Queue{
 		db:        db,
 		stored:    parts.Stored,

@@ -52,8 +52,9 @@ type Parts struct {
 	Listeners *wakeup.Listeners
 }
 
-// New returns the canceler whose statements db runs.
-func New(db *sqlrun.Runner, parts Parts) *Canceler {
+// New returns the canceler.
+func New(files *sqlrun.Loader, parts Parts) *Canceler {
+	db := files.Load("inbox_cancel.sql")
 	return &Canceler{
 		db:        db,
 		locks:     parts.Locks,
@@ -480,7 +481,7 @@ func (s *Canceler) deleteOtherQueuedRows(ctx context.Context, c *facts.Message, 
 		sharesQueue := slices.ContainsFunc(rows, func(f *facts.Row) bool { return f.Seq == seq && f.Queue == other.Queue })
 		if sharesQueue {
 			// delete_stored_row_by_id deletes by queue and ID, so it would delete row seq too. Only a dead row can share
-			// the queue (see superseded in dialect/mysql/dead.sql), and discard_dead deletes such a row by its number.
+			// the queue (see superseded in dialect/mysql/inbox_retries.sql), and discard_dead deletes such a row by its number.
 			_, err = s.records.DeleteDead(ctx, other.Seq)
 		} else {
 			_, err = s.records.DeleteInQueue(ctx, other.Queue, c.Id)

@@ -19,8 +19,9 @@ type Counter struct {
 	records *record.Table
 }
 
-// NewCounter returns the counter of the queues in stored. db runs its statements.
-func NewCounter(db *sqlrun.Runner, stored *sqlqueue.InboxTable, records *record.Table) *Counter {
+// NewCounter returns the counter of the queues in stored.
+func NewCounter(files *sqlrun.Loader, stored *sqlqueue.InboxTable, records *record.Table) *Counter {
+	db := files.Load("inbox_counts.sql")
 	return &Counter{db: db, stored: stored, records: records}
 }
 

@@ -94,7 +94,7 @@ type keyBatch struct {
 	slotByIdentity map[Identity]int // the slot of each identity in rows
 }
 
-// keyJSON is the JSON form of a key in the statements of batch.sql. N is its position in the statement's array.
+// keyJSON is the JSON form of a key in the statements for a batch. N is its position in the statement's array.
 type keyJSON struct {
 	N      int    `json:"n"`
 	ID     string `json:"id"`

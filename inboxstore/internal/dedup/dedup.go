@@ -70,8 +70,9 @@ func (v statementVariants) forKey(key inbox.Key) string {
 	return v.general
 }
 
-// NewTable returns the table whose statements db runs. lockWait is how long an insert waits for another delivery.
-func NewTable(db *sqlrun.Runner, records *record.Table, lockWait time.Duration) *Table {
+// NewTable returns the table. lockWait is how long an insert waits for another delivery.
+func NewTable(files *sqlrun.Loader, records *record.Table, lockWait time.Duration) *Table {
+	db := files.Load("inbox_dedup.sql")
 	sql := statements{
 		begin: statementVariants{general: "insert_inbox_row", keyless: db.FirstAvailable("insert_inbox_row_keyless", "insert_inbox_row")},
 		find: statementVariants{

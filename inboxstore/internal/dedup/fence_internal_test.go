@@ -30,10 +30,10 @@ func TestB4_SingleMessageUsesFenceOne(t *testing.T) {
 		{dialect: dialect.Postgres, leases: append(one, queue.Lease{Seq: 2, Receipt: "r"}), want: "mark_processed"},
 		{dialect: dialect.SQLite, leases: one, want: "mark_processed"},
 	} {
-		db := sqlrun.New(uow.New(unconnected{}, test.dialect), "fence.sql")
-		require.NoError(t, db.Err())
+		files := sqlrun.NewLoader(uow.New(unconnected{}, test.dialect))
+		require.NoError(t, files.Err())
 
-		statement, _ := NewTable(db, nil, time.Second).fenceStatement(test.leases)
+		statement, _ := NewTable(files, nil, time.Second).fenceStatement(test.leases)
 		require.Equal(t, test.want, statement)
 	}
 }

@@ -56,19 +56,17 @@ func (s *Table) FindFailedDuplicates(ctx context.Context, key inbox.Key) (duplic
 	}
 
 	const maxRowsRead = 1000 // of all consumers and tenants
-	args := []any{key.Tenant, key.IdempotencyKey, maxRowsRead, rowformat.RetrySuffix}
-	err = s.db.Each(ctx, "find_stored_rows_by_key", args, func(scan sqlrun.Scan) error {
-		var queue, id string
-		if err := scan(&queue, &id); err != nil {
-			return err
-		}
+	failed, err := s.records.FindFailedByKey(ctx, key.Tenant, key.IdempotencyKey, maxRowsRead)
+	if err != nil {
+		return nil, err
+	}
 
-		if rowformat.Consumer(queue) == key.Consumer && id != key.MessageID {
-			duplicates = append(duplicates, inbox.Key{Consumer: key.Consumer, MessageID: id})
+	for _, other := range failed {
+		if other.Consumer == key.Consumer && other.MessageID != key.MessageID {
+			duplicates = append(duplicates, other)
 		}
-		return nil
-	})
-	return duplicates, err
+	}
+	return duplicates, nil
 }
 
 // readSucceededLetters returns the dead letters with the idempotency key of key whose handler has succeeded. Their hook

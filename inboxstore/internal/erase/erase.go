@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/failures"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/inboxtx"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/record"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/retries"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/wakeup"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
@@ -43,13 +44,13 @@ import (
 // Eraser erases messages.
 type Eraser struct {
 	db        *sqlrun.Runner
-	throttles *sqlrun.Runner // erases a tenant from the tables of package router/throttle
 	locks     *inboxtx.LockLimiter
 	records   *record.Table
 	dedup     *dedup.Table
 	facts     *facts.Reader
 	failures  *failures.Table
 	listeners *wakeup.Listeners
+	retries   *retries.Transitions
 	canceler  *cancel.Canceler
 }
 
@@ -61,20 +62,22 @@ type Parts struct {
 	Facts     *facts.Reader
 	Failures  *failures.Table
 	Listeners *wakeup.Listeners
+	Retries   *retries.Transitions
 	Canceler  *cancel.Canceler
 }
 
-// New returns the eraser whose statements db runs.
-func New(db *sqlrun.Runner, parts Parts) *Eraser {
+// New returns the eraser.
+func New(files *sqlrun.Loader, parts Parts) *Eraser {
+	db := files.Load("inbox_erase.sql")
 	return &Eraser{
 		db:        db,
-		throttles: sqlrun.New(db.Work(), "throttle_operator.sql"),
 		locks:     parts.Locks,
 		records:   parts.Records,
 		dedup:     parts.Dedup,
 		facts:     parts.Facts,
 		failures:  parts.Failures,
 		listeners: parts.Listeners,
+		retries:   parts.Retries,
 		canceler:  parts.Canceler,
 	}
 }

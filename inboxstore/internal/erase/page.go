@@ -385,15 +385,11 @@ func (r *call) insertInboxRows(ctx context.Context, messages []plannedMessage) e
 		return nil
 	}
 
-	inserted := 0
-	err := r.db.Each(ctx, "insert_inbox_rows_of_stored", []any{sqlrun.JSON(rows)}, func(sqlrun.Scan) error {
-		inserted++
-		return nil
-	})
+	inserted, err := r.retries.InsertInboxRows(ctx, rows)
 	if err != nil {
 		return err
 	}
-	if inserted < len(rows) {
+	if len(inserted) < len(rows) {
 		return cancel.ErrRowsChanged
 	}
 

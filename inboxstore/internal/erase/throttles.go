@@ -20,9 +20,9 @@ func (r *call) checkThrottles(ctx context.Context) (exist bool, err error) {
 	// MySQL's catalog omits a table on which the role has no privilege. The throttle's indexes on inbox_stored then show
 	// that its migration has run.
 	var inCatalog, hasIndexes bool
-	db := r.throttles
+	db := r.db
 	err = db.Do(ctx, func(ctx context.Context) error {
-		_, err := db.Row(ctx, "is_in_catalog", nil, &inCatalog, &hasIndexes)
+		_, err := db.Row(ctx, "has_throttle_tables", nil, &inCatalog, &hasIndexes)
 		return err
 	}, uow.ReadOnly())
 	if err != nil {
@@ -53,7 +53,7 @@ func (r *call) checkThrottles(ctx context.Context) (exist bool, err error) {
 // the messages, because a claim of one of them would add the tenant again.
 func (r *call) eraseThrottles(ctx context.Context) error {
 	// list_consumers_of_tenant returns the consumers that have a rate row of the tenant, or have served the tenant last.
-	consumers, err := sqlrun.Query(ctx, r.throttles, "list_consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
+	consumers, err := sqlrun.Query(ctx, r.db, "list_consumers_of_tenant", []any{r.erasure.Tenant}, sqlrun.Column[string])
 	if err != nil {
 		return err
 	}
@@ -80,7 +80,7 @@ func (r *call) eraseThrottles(ctx context.Context) error {
 // A claim locks the rows in the same order, which prevents a deadlock. Each consumer has a separate transaction, so
 // that a lock wait blocks no other consumer.
 func (r *call) eraseThrottle(ctx context.Context, consumer string) error {
-	db := r.throttles
+	db := r.db
 	return db.Do(ctx, func(ctx context.Context) error {
 		return r.locks.Do(ctx, r.locks.Wait, func() error {
 			if _, err := db.Exec(ctx, "clear_last_tenant", consumer, r.erasure.Tenant); err != nil {

@@ -26,8 +26,9 @@ type Reader struct {
 	records *record.Table
 }
 
-// NewReader returns the reader whose statements db runs.
-func NewReader(db *sqlrun.Runner, records *record.Table) *Reader {
+// NewReader returns the reader.
+func NewReader(files *sqlrun.Loader, records *record.Table) *Reader {
+	db := files.Load("inbox_facts.sql")
 	return &Reader{db: db, records: records}
 }
 

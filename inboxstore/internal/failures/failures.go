@@ -34,8 +34,9 @@ type Table struct {
 	history *activity.History
 }
 
-// NewTable returns the failure counts whose statements db runs.
-func NewTable(db *sqlrun.Runner, records *record.Table, dedup *dedup.Table, facts *facts.Reader, paused *pauses.Table) *Table {
+// NewTable returns the failure counts.
+func NewTable(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, facts *facts.Reader, paused *pauses.Table) *Table {
+	db := files.Load("inbox_failures.sql")
 	return &Table{
 		db:      db,
 		records: records,

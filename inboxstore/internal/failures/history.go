@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -40,9 +39,9 @@ func (s *Table) AddAttemptIfRunning(
 
 	// A stored message is still running if its lease token is current, which lock_leased tests by locking the row. Any
 	// other message is still running unless its inbox row says that it is processed, as it does after an erasure.
-	stillRunning := func(ctx context.Context, history *sqlrun.Runner) (bool, error) {
+	stillRunning := func(ctx context.Context) (bool, error) {
 		if claim := rowclaim.OfMessage(ctx, key); claim != nil && claim.BelongsTo(s.db.Work()) {
-			return history.Row(ctx, "lock_leased", []any{claim.Lease.Seq, claim.Lease.Receipt}, new(int64))
+			return s.db.Row(ctx, "lock_leased", []any{claim.Lease.Seq, claim.Lease.Receipt}, new(int64))
 		}
 
 		state, err := s.dedup.State(ctx, key.Consumer, key.MessageID)
@@ -57,7 +56,7 @@ func (s *Table) RecordDeath(ctx context.Context, r *record.Record, escape inboxt
 	// AfterCommit cannot fail, because the transaction is the store's own.
 	_ = uow.AfterCommit(ctx, func() { activity.Count(s.db.Work(), r.Key.Consumer, activity.Dead, 1) })
 
-	var always func(context.Context, *sqlrun.Runner) (bool, error) // nil, so AddAttempt checks no condition
+	var always func(context.Context) (bool, error) // nil, so AddAttempt checks no condition
 	return s.AddAttempt(ctx, r.Key, escape(r.LastError.String), r.Attempts, always)
 }
 
@@ -70,7 +69,7 @@ func (s *Table) AddAttempt(
 	key inbox.Key,
 	cause string,
 	number int,
-	wanted func(context.Context, *sqlrun.Runner) (bool, error),
+	wanted func(context.Context) (bool, error),
 ) error {
 	f := activity.Failure{
 		Consumer:  key.Consumer,

@@ -48,8 +48,9 @@ type Forgetter struct {
 	listWriters string
 }
 
-// New returns the component whose statements db runs.
-func New(db *sqlrun.Runner, locks *inboxtx.LockLimiter, facts *facts.Reader, retention *retention.Purger, paused *pauses.Table) *Forgetter {
+// New returns the component.
+func New(files *sqlrun.Loader, locks *inboxtx.LockLimiter, facts *facts.Reader, retention *retention.Purger, paused *pauses.Table) *Forgetter {
+	db := files.Load("inbox_forget.sql")
 	return &Forgetter{
 		db:          db,
 		locks:       locks,

@@ -19,8 +19,9 @@ type Table struct {
 	facts   *facts.Reader
 }
 
-// NewTable returns the hook records whose statements db runs.
-func NewTable(db *sqlrun.Runner, records *record.Table, dedup *dedup.Table, facts *facts.Reader) *Table {
+// NewTable returns the hook records.
+func NewTable(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, facts *facts.Reader) *Table {
+	db := files.Load("inbox_hookrecord.sql")
 	return &Table{db: db, records: records, dedup: dedup, facts: facts}
 }
 

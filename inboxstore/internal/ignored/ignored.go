@@ -25,8 +25,9 @@ type Messages struct {
 	intakes *intake.Rows
 }
 
-// New returns the component whose statements db runs.
-func New(db *sqlrun.Runner, intakes *intake.Rows) *Messages {
+// New returns the component.
+func New(files *sqlrun.Loader, intakes *intake.Rows) *Messages {
+	db := files.Load("inbox_ignored.sql")
 	return &Messages{db: db, intakes: intakes}
 }
 
@@ -145,7 +146,7 @@ func (s *Messages) queryHistories(ctx context.Context, statement string, keys []
 	return histories, nil
 }
 
-// ignoredArgs returns the arguments of the statements in ignored.sql. keys must not be empty.
+// ignoredArgs returns the arguments of the statements in inbox_ignored.sql. keys must not be empty.
 func (s *Messages) ignoredArgs(keys []inbox.Key) []any {
 	type wireMessage struct {
 		ID  string `json:"id"`

@@ -17,8 +17,9 @@ type LockLimiter struct {
 	swapLockTimeout string
 }
 
-// NewLockLimiter returns the limiter whose statement db runs.
-func NewLockLimiter(db *sqlrun.Runner, wait time.Duration) *LockLimiter {
+// NewLockLimiter returns the limiter.
+func NewLockLimiter(files *sqlrun.Loader, wait time.Duration) *LockLimiter {
+	db := files.Load("inboxtx.sql")
 	return &LockLimiter{db: db, Wait: wait, swapLockTimeout: db.FirstAvailable("swap_lock_timeout")}
 }
 

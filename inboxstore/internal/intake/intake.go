@@ -31,8 +31,9 @@ type Rows struct {
 	callers  *delivery.IntakeCallers
 }
 
-// NewRows returns the component whose statements db runs.
-func NewRows(db *sqlrun.Runner, records *record.Table, dedup *dedup.Table, failures *failures.Table) *Rows {
+// NewRows returns the component.
+func NewRows(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, failures *failures.Table) *Rows {
+	db := files.Load("inbox_intake.sql")
 	return &Rows{db: db, records: records, dedup: dedup, failures: failures, callers: new(delivery.IntakeCallers)}
 }
 

@@ -22,8 +22,9 @@ type Table struct {
 	dedup *dedup.Table
 }
 
-// NewTable returns the leases whose statements db runs.
-func NewTable(db *sqlrun.Runner, dedup *dedup.Table) *Table {
+// NewTable returns the leases.
+func NewTable(files *sqlrun.Loader, dedup *dedup.Table) *Table {
+	db := files.Load("inbox_leases.sql")
 	return &Table{db: db, dedup: dedup}
 }
 

@@ -112,7 +112,7 @@ func (s *Operator) FailureGroups(ctx context.Context, filter Filter) (found inbo
 	return inbox.Failures{Groups: groups.All(), MoreDead: dead.truncated, MoreFailing: failing.truncated}, nil
 }
 
-// failureRows collects the result of a statement like those of failures.sql.
+// failureRows collects the result of a statement like list_dead_errors.
 type failureRows struct {
 	dead      bool // the rows are dead messages, not retrying ones
 	all       []fingerprint.Failure

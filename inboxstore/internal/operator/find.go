@@ -68,7 +68,7 @@ func (s *Operator) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Find
 // for them.
 func (s *Operator) findByIdempotencyKey(ctx context.Context, l inbox.Lookup) ([]facts.Ref, error) {
 	// find_inbox_rows_by_key selects the inbox rows of all consumers that have the tenant and the key.
-	currentHolders, err := s.queryByKey(ctx, "find_inbox_rows_by_key", l.Tenant, l.IdempotencyKey)
+	currentHolders, err := sqlrun.All(ctx, s.db, "find_inbox_rows_by_key", []any{l.Tenant, l.IdempotencyKey}, scanHolder)
 	if err != nil {
 		return nil, err
 	}
@@ -79,25 +79,28 @@ func (s *Operator) findByIdempotencyKey(ctx context.Context, l inbox.Lookup) ([]
 		return selectHolders(l, currentHolders, noFormerHolders), nil
 	}
 
-	// find_stored_rows_by_key selects up to 100 dead or retrying messages with the tenant and the key. It recognizes a
-	// retry queue by RetrySuffix. latest limits how many rows it scans, and has no value for "unlimited".
+	// latest limits how many rows the search reads, and has no value for "unlimited".
 	latest := l.Latest
 	if latest == 0 {
 		latest = math.MaxInt32
 	}
 
-	formerHolders, err := s.queryByKey(ctx, "find_stored_rows_by_key", l.Tenant, l.IdempotencyKey, latest, rowformat.RetrySuffix)
-	return selectHolders(l, currentHolders, formerHolders), err
+	failed, err := s.records.FindFailedByKey(ctx, l.Tenant, l.IdempotencyKey, latest)
+	if err != nil {
+		return nil, err
+	}
+
+	formerHolders := make([]facts.Ref, len(failed))
+	for i, key := range failed {
+		formerHolders[i] = facts.Ref{Consumer: key.Consumer, Id: key.MessageID}
+	}
+	return selectHolders(l, currentHolders, formerHolders), nil
 }
 
-// queryByKey runs a statement that selects messages by idempotency key. A stored row can name a retry queue instead
-// of a consumer, so queryByKey converts each name to the consumer's.
-func (s *Operator) queryByKey(ctx context.Context, statement string, args ...any) (found []facts.Ref, err error) {
-	return sqlrun.All(ctx, s.db, statement, args, func(scan sqlrun.Scan) (h facts.Ref, err error) {
-		err = scan(&h.Consumer, &h.Id)
-		h.Consumer = rowformat.Consumer(h.Consumer)
-		return h, err
-	})
+// scanHolder reads a row of the statement find_inbox_rows_by_key.
+func scanHolder(scan sqlrun.Scan) (h facts.Ref, err error) {
+	err = scan(&h.Consumer, &h.Id)
+	return h, err
 }
 
 // selectHolders returns the messages that match a lookup by idempotency key. currentHolders lists messages whose inbox

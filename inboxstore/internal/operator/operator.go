@@ -31,8 +31,9 @@ type Parts struct {
 	Retries   *retries.Transitions
 }
 
-// New returns the operator whose statements db runs.
-func New(db *sqlrun.Runner, parts Parts) *Operator {
+// New returns the operator.
+func New(files *sqlrun.Loader, parts Parts) *Operator {
+	db := files.Load("inbox_operator.sql")
 	return &Operator{
 		db:        db,
 		records:   parts.Records,

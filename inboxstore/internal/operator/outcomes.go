@@ -10,7 +10,6 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -58,23 +57,11 @@ func (s *Operator) queryOutcomes(ctx context.Context, letters []storeapi.DeadLet
 // whether a row ID of the form "ID#DIGEST" was generated, so such a row costs a query if the caller lacks the metadata.
 func (s *Operator) messageIDOf(ctx context.Context, letter storeapi.DeadLetter) (string, error) {
 	if _, hasDigest := ident.CutDigest(letter.RowID); hasDigest && letter.Metadata == "" {
-		// find_copies returns the ID and metadata of each row whose ID is in the range [from, to).
-		from := letter.RowID
-		to := letter.RowID + "0"
-		err := s.db.Each(ctx, "find_copies", []any{letter.Consumer, from, to}, func(scan sqlrun.Scan) error {
-			var rowID, metadata string
-			if err := scan(&rowID, &metadata); err != nil {
-				return err
-			}
-
-			if rowID == letter.RowID {
-				letter.Metadata = metadata
-			}
-			return nil
-		})
+		metadata, err := s.records.ReadMetadata(ctx, letter.Consumer, letter.RowID)
 		if err != nil {
 			return "", err
 		}
+		letter.Metadata = metadata
 	}
 
 	var noPayload []byte

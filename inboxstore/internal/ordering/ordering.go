@@ -30,8 +30,9 @@ type Keeper struct {
 	lookups   lookupGroups
 }
 
-// New returns the component whose statements db runs.
-func New(db *sqlrun.Runner, records *record.Table, dedup *dedup.Table, retries *retries.Transitions, listeners *wakeup.Listeners) *Keeper {
+// New returns the component.
+func New(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, retries *retries.Transitions, listeners *wakeup.Listeners) *Keeper {
+	db := files.Load("inbox_ordering.sql")
 	return &Keeper{db: db, records: records, dedup: dedup, retries: retries, listeners: listeners}
 }
 

@@ -20,8 +20,11 @@ type Table struct {
 	db *sqlrun.Runner
 }
 
-// NewTable returns the table whose statements db runs.
-func NewTable(db *sqlrun.Runner) *Table { return &Table{db: db} }
+// NewTable returns the table.
+func NewTable(files *sqlrun.Loader) *Table {
+	db := files.Load("inbox_record.sql")
+	return &Table{db: db}
+}
 
 // Find returns the number and state of a message's row in one queue. The state is "" if there is no row.
 func (s *Table) Find(ctx context.Context, queue, id string) (seq int64, state string, err error) {
@@ -227,6 +230,36 @@ func (s *Table) UpsertDead(ctx context.Context, r *Record, escape inboxtx.Escape
 		escape(r.LastError.String), r.Attempts, key.Tenant, inboxtx.Nullable(key.IdempotencyKey), knownid.Arg(key.Digest),
 		inboxtx.Nullable(r.OrderingKey), inboxtx.Nullable(r.contentType), inboxtx.Nullable(r.source), occurredAt)
 	return err
+}
+
+// FindFailedByKey returns the consumer and row ID of up to 100 dead or retrying messages with a tenant and an idempotency
+// key. It reads at most maxRowsRead rows with that key, of all consumers and tenants.
+func (s *Table) FindFailedByKey(ctx context.Context, tenant, idempotencyKey string, maxRowsRead int) ([]inbox.Key, error) {
+	args := []any{tenant, idempotencyKey, maxRowsRead, rowformat.RetrySuffix}
+	return sqlrun.All(ctx, s.db, "find_stored_rows_by_key", args, func(scan sqlrun.Scan) (inbox.Key, error) {
+		var queue, id string
+		err := scan(&queue, &id)
+		return inbox.Key{Consumer: rowformat.Consumer(queue), MessageID: id}, err
+	})
+}
+
+// ReadMetadata returns the encoded metadata of the row with the given ID in a queue, or "" if there is no such row.
+func (s *Table) ReadMetadata(ctx context.Context, queue, id string) (found string, err error) {
+	// find_copies returns the ID and metadata of each row of a queue whose ID is in the range [from, to).
+	from := id
+	to := id + "0"
+	err = s.db.Each(ctx, "find_copies", []any{queue, from, to}, func(scan sqlrun.Scan) error {
+		var rowID, metadata string
+		if err := scan(&rowID, &metadata); err != nil {
+			return err
+		}
+
+		if rowID == id {
+			found = metadata
+		}
+		return nil
+	})
+	return found, err
 }
 
 // CopyIDs returns the IDs of the "ID#DIGEST" rows that hold copies of the message with the given ID, in both queues of

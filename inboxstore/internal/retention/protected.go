@@ -149,5 +149,5 @@ func (s *Purger) readProtected(ctx context.Context) (map[inbox.Key]bool, error) 
 		return nil
 	}
 
-	return keys, s.sql.Each(ctx, "list_rows_with_other_id", nil, read)
+	return keys, s.db.Each(ctx, "list_rows_with_other_id", nil, read)
 }

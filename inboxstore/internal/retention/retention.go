@@ -34,8 +34,7 @@ func failureCountAge(r purge.Retention) time.Duration {
 
 // Purger deletes the rows whose retention has expired.
 type Purger struct {
-	db      *sqlrun.Runner // the store's statements
-	sql     *sqlrun.Runner // purge.sql
+	db      *sqlrun.Runner
 	dedup   *dedup.Table
 	records *record.Table
 	hooks   *hookrecord.Table
@@ -58,12 +57,11 @@ type Purger struct {
 	digests digestBackfill
 }
 
-// NewPurger returns the component whose statements db runs.
-func NewPurger(db *sqlrun.Runner, records *record.Table, dedup *dedup.Table, hooks *hookrecord.Table, retries *retries.Transitions) *Purger {
-	statements := sqlrun.New(db.Work(), purge.File)
+// NewPurger returns the component.
+func NewPurger(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, hooks *hookrecord.Table, retries *retries.Transitions) *Purger {
+	db := files.Load("inbox_retention.sql")
 	s := &Purger{
 		db:           db,
-		sql:          statements,
 		dedup:        dedup,
 		records:      records,
 		hooks:        hooks,
@@ -74,7 +72,7 @@ func NewPurger(db *sqlrun.Runner, records *record.Table, dedup *dedup.Table, hoo
 		relatedStatements: []string{
 			"delete_retries", // first, because a retry that remains keeps its failure count
 			"delete_related",
-			statements.FirstAvailable("delete_related_failures"), // a SQLite statement writes only one table
+			db.FirstAvailable("delete_related_failures"), // a SQLite statement writes only one table
 		},
 		maxListLength: math.MaxInt,
 	}
@@ -130,7 +128,7 @@ func (s *Purger) kinds(keep purge.Retention) []purge.Kind {
 		return purge.Kind{
 			Name:            name,
 			Retention:       retention,
-			Delete:          purge.InNewTx(s.sql, purgeState),
+			Delete:          purge.InNewTx(s.db, purgeState),
 			OldestStatement: "find_oldest_stored",
 			Args:            []any{state},
 		}
@@ -142,15 +140,15 @@ func (s *Purger) kinds(keep purge.Retention) []purge.Kind {
 	}
 
 	purgeFailures := func(ctx context.Context, c *purge.Chunk) (int64, error) {
-		return c.Delete(ctx, s.sql, "purge_failures")
+		return c.Delete(ctx, s.db, "purge_failures")
 	}
 
 	return []purge.Kind{
-		{Name: "processed", Retention: keep.Processed, Delete: purge.InNewTx(s.sql, s.purgeProcessed), OldestStatement: "find_oldest_inbox_row"},
+		{Name: "processed", Retention: keep.Processed, Delete: purge.InNewTx(s.db, s.purgeProcessed), OldestStatement: "find_oldest_inbox_row"},
 		stored("stored", record.Processed, keep.Stored),
 		stored("canceled", record.Canceled, keep.Stored),
 		dead,
-		{Name: "failure", Retention: failureCountAge(keep), Delete: purge.InNewTx(s.sql, purgeFailures), OldestStatement: "find_oldest_failure"},
+		{Name: "failure", Retention: failureCountAge(keep), Delete: purge.InNewTx(s.db, purgeFailures), OldestStatement: "find_oldest_failure"},
 	}
 }
 
@@ -164,7 +162,7 @@ func (s *Purger) deadKindOf(consumers []string, retention time.Duration) purge.K
 	return purge.Kind{
 		Name:            "dead",
 		Retention:       retention,
-		Delete:          purge.InNewTx(s.sql, purgeDead),
+		Delete:          purge.InNewTx(s.db, purgeDead),
 		OldestStatement: "find_oldest_stored_of",
 		Args:            []any{record.Dead, list},
 	}
@@ -172,7 +170,7 @@ func (s *Purger) deadKindOf(consumers []string, retention time.Duration) purge.K
 
 // Lag returns how far the oldest deletable row is past its retention. A growing lag shows that purging does not keep up.
 func (s *Purger) Lag(ctx context.Context, keep purge.Retention) (time.Duration, error) {
-	return s.series.Lag(ctx, s.sql, s.kinds(keep))
+	return s.series.Lag(ctx, s.db, s.kinds(keep))
 }
 
 // purgeProcessed deletes expired inbox rows together with the failure counts, dead rows and retries
@@ -219,7 +217,7 @@ func (s *Purger) deleteInboxRows(
 		}
 	}
 
-	_, err = c.DeleteAndScan(ctx, s.sql, "purge_inbox_rows", nil, dest, collect)
+	_, err = c.DeleteAndScan(ctx, s.db, "purge_inbox_rows", nil, dest, collect)
 	return keys, successes, err
 }
 
@@ -245,7 +243,7 @@ func (k ScannedKey) Key() inbox.Key {
 func (s *Purger) DeleteRelated(ctx context.Context, deleted []inbox.Key) error {
 	list := inboxRowList(deleted)
 	for _, statement := range s.relatedStatements {
-		if _, err := s.sql.Exec(ctx, statement, list); err != nil {
+		if _, err := s.db.Exec(ctx, statement, list); err != nil {
 			return err
 		}
 	}
@@ -256,7 +254,7 @@ func (s *Purger) DeleteRelated(ctx context.Context, deleted []inbox.Key) error {
 // moveRemainingDead gives the dead rows that DeleteRelated has left their "reused-" IDs. Bulk replays have skipped
 // them because of the inbox row, and must continue to. The processed message may have been their corrected resend.
 func (s *Purger) moveRemainingDead(ctx context.Context, list string) error {
-	seqs, err := sqlrun.All(ctx, s.sql, "lock_remaining_dead", []any{list}, sqlrun.Column[int64])
+	seqs, err := sqlrun.All(ctx, s.db, "lock_remaining_dead", []any{list}, sqlrun.Column[int64])
 	if err != nil {
 		return err
 	}
@@ -311,13 +309,13 @@ func (s *Purger) purgeStored(ctx context.Context, c *purge.Chunk, statement, sta
 	}
 
 	// DeleteAndScan only runs the statement and advances the cursor. The statement deletes nothing.
-	n, err := c.DeleteAndScan(ctx, s.sql, statement, append([]any{c.From.Seq, state}, args...), []any{&mustRemain}, collect)
+	n, err := c.DeleteAndScan(ctx, s.db, statement, append([]any{c.From.Seq, state}, args...), []any{&mustRemain}, collect)
 	if err != nil {
 		return 0, err
 	}
 
 	if len(toStrip) > 0 {
-		if _, err := s.sql.Exec(ctx, "strip_stored_rows", inboxtx.SeqList(toStrip...)); err != nil {
+		if _, err := s.db.Exec(ctx, "strip_stored_rows", inboxtx.SeqList(toStrip...)); err != nil {
 			return 0, err
 		}
 	}
@@ -327,7 +325,7 @@ func (s *Purger) purgeStored(ctx context.Context, c *purge.Chunk, statement, sta
 	case state == record.Dead:
 		_, err = s.retries.Discard(ctx, toDelete)
 	default:
-		_, err = s.sql.Exec(ctx, "delete_expired", inboxtx.SeqList(toDelete...))
+		_, err = s.db.Exec(ctx, "delete_expired", inboxtx.SeqList(toDelete...))
 	}
 	if err != nil {
 		return 0, err
@@ -347,8 +345,8 @@ func (s *Purger) purgeStripped(ctx context.Context, retention time.Duration, lim
 	}
 
 	for _, state := range []string{record.Processed, record.Canceled} {
-		deleteChunk := purge.InNewTx(s.sql, func(ctx context.Context, c *purge.Chunk) (int64, error) {
-			return c.Delete(ctx, s.sql, "purge_stripped", c.From.Seq, state)
+		deleteChunk := purge.InNewTx(s.db, func(ctx context.Context, c *purge.Chunk) (int64, error) {
+			return c.Delete(ctx, s.db, "purge_stripped", c.From.Seq, state)
 		})
 
 		for c := (purge.Chunk{Retention: retention, Limit: limit}); ; c.From = c.Next {
@@ -369,6 +367,6 @@ func (s *Purger) purgeStripped(ctx context.Context, retention time.Duration, lim
 func (s *Purger) Now(ctx context.Context) (time.Time, error) {
 	// The statement "read_clock" takes no arguments, and returns the Unix time in microseconds.
 	var micros int64
-	_, err := s.sql.RowInReadTx(ctx, "read_clock", nil, &micros)
+	_, err := s.db.RowInReadTx(ctx, "read_clock", nil, &micros)
 	return time.UnixMicro(micros), err
 }

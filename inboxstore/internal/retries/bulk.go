@@ -15,14 +15,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// This file implements the transitions replay and GiveUp, with the statements of bulk.sql. Both take a page of messages,
+// This file implements the transitions replay and GiveUp. Both take a page of messages,
 // and a single message is a page of one. A page has the same result as changing its messages one by one, in order of
 // their row numbers. An intake's inbox rows are changed one at a time.
 //
 // Here an accepted message is one that Accept stored, which has an inbox row unless it is dead. A retry is a
 // broker's message in the retry queue, which has none.
 
-// RecordJSON is the JSON form of a row in the statements of bulk.sql. The statements read IDs and keys
+// RecordJSON is the JSON form of a row in the statements for a page. The statements read IDs and keys
 // from the row, because JSON cannot hold invalid UTF-8, which another program may have stored.
 type RecordJSON struct {
 	Seq      int64  `json:"seq"`
@@ -52,7 +52,7 @@ func recordsJSON(records []*record.Record) []RecordJSON {
 	return rows
 }
 
-// execRecords runs a statement of bulk.sql, unless there are no rows. The first argument of the statement is rows, as
+// execRecords runs a statement for a page, unless there are no rows. The first argument of the statement is rows, as
 // JSON, and args follow it.
 func (s *Transitions) execRecords(ctx context.Context, name string, rows []RecordJSON, args ...any) (err error) {
 	if len(rows) > 0 {
@@ -72,6 +72,21 @@ func (s *Transitions) eachRecord(
 		return nil
 	}
 	return s.db.Each(ctx, name, []any{sqlrun.JSON(rows)}, fn)
+}
+
+// InsertInboxRows inserts an inbox row for each stored row, in the given order. It skips a row that conflicts with an
+// existing inbox row, and returns the consumer and message ID of the inserted rows.
+func (s *Transitions) InsertInboxRows(ctx context.Context, rows []RecordJSON) (inserted []inbox.Key, err error) {
+	err = s.eachRecord(ctx, "insert_inbox_rows_of_stored", rows, func(scan sqlrun.Scan) error {
+		var key inbox.Key
+		if err := scan(&key.Consumer, &key.MessageID); err != nil {
+			return err
+		}
+
+		inserted = append(inserted, key)
+		return nil
+	})
+	return inserted, err
 }
 
 // lockPage locks the stored rows with the given numbers, except those with an unexpired lease. It returns the rows
@@ -435,15 +450,15 @@ func (s *Transitions) insertInboxRows(
 		}
 	}
 
-	// insert_inbox_rows_of_stored skips a row that conflicts with an existing inbox row, and returns the IDs of the
-	// inserted rows.
+	keys, err := s.InsertInboxRows(ctx, rows)
+	if err != nil {
+		return nil, nil, err
+	}
+
 	insertedIDs := identitySet{}
-	err = s.eachRecord(ctx, "insert_inbox_rows_of_stored", rows, func(scan sqlrun.Scan) error {
-		var key inbox.Key
-		err := scan(&key.Consumer, &key.MessageID)
+	for _, key := range keys {
 		insertedIDs.add(dedup.Identities(key)...)
-		return err
-	})
+	}
 
 	// A record is free if its own inbox row was inserted, and so was that of its key's holder. The first of a record's
 	// identities is its message ID.
@@ -457,7 +472,7 @@ func (s *Transitions) insertInboxRows(
 		}
 	}
 
-	return inserted, free, err
+	return inserted, free, nil
 }
 
 // maxBulkMetadata is the size, in bytes, at which buryRecords starts another statement. It keeps a

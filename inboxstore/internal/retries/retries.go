@@ -82,8 +82,9 @@ type Parts struct {
 	Listeners *wakeup.Listeners
 }
 
-// New returns the transitions whose statements db runs.
-func New(db *sqlrun.Runner, parts Parts) *Transitions {
+// New returns the transitions.
+func New(files *sqlrun.Loader, parts Parts) *Transitions {
+	db := files.Load("inbox_retries.sql")
 	s := &Transitions{
 		db:                db,
 		records:           parts.Records,

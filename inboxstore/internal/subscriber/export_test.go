@@ -41,12 +41,12 @@ func (q AcceptedQueue) BeginDelivery(ctx context.Context, row *queue.Row) (*mess
 func queuesOf(store Store) *Queues {
 	work := store.UnitOfWork()
 	stored := sqlqueue.NewInboxTable(work)
-	db := sqlrun.New(work, "find.sql", "digests.sql", "lifecycle.sql", "inbox_cancel.sql", "fence.sql")
+	files := sqlrun.NewLoader(work)
 
-	return NewQueues(db, Parts{
+	return NewQueues(files, Parts{
 		Store:     store,
 		Stored:    stored,
-		Facts:     facts.NewReader(db, record.NewTable(db)),
-		Listeners: wakeup.NewListeners(db, stored),
+		Facts:     facts.NewReader(files, record.NewTable(files)),
+		Listeners: wakeup.NewListeners(files, stored),
 	})
 }

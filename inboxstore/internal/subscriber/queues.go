@@ -57,8 +57,9 @@ type Parts struct {
 	Ordering  *ordering.Keeper
 }
 
-// NewQueues returns the queues whose statements db runs.
-func NewQueues(db *sqlrun.Runner, parts Parts) *Queues {
+// NewQueues returns the queues.
+func NewQueues(files *sqlrun.Loader, parts Parts) *Queues {
+	db := files.Load("inbox_subscriber.sql")
 	return &Queues{
 		db:         db,
 		store:      parts.Store,

@@ -18,7 +18,7 @@ func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
 	for fenced, want := range map[bool]int{true: maxInitialStarts, false: workers} {
 		synctest.Test(t, func(t *testing.T) {
 			db := testdb.New(t)
-			queues := NewQueues(sqlrun.New(db.Work, "fence.sql"), Parts{})
+			queues := NewQueues(sqlrun.NewLoader(db.Work), Parts{})
 			d := &deliverer{
 				subscriptionCtx: context.Background(),
 				startSlots:      make(chan struct{}, maxInitialStarts),

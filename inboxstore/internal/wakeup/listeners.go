@@ -41,8 +41,9 @@ type Listeners struct {
 	subscribed map[string]*sqlqueue.Queue // queues of the consumers that have subscribed in this process
 }
 
-// NewListeners returns the listeners of the queues in stored. db runs their statements.
-func NewListeners(db *sqlrun.Runner, stored *sqlqueue.InboxTable) *Listeners {
+// NewListeners returns the listeners of the queues in stored.
+func NewListeners(files *sqlrun.Loader, stored *sqlqueue.InboxTable) *Listeners {
+	db := files.Load("inbox_wakeup.sql")
 	return &Listeners{db: db, stored: stored, alarms: map[string]queueAlarms{}, subscribed: map[string]*sqlqueue.Queue{}}
 }
 

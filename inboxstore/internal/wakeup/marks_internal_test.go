@@ -31,7 +31,7 @@ func TestC8_DueRetriesAndUnblockedKeysCauseNoFullClaim(t *testing.T) {
 		work := uow.New(uow.SQL(db), dialect.SQLite)
 		stored := sqlqueue.NewInboxTable(work)
 
-		ls := NewListeners(sqlrun.New(work), stored)
+		ls := NewListeners(sqlrun.NewLoader(work), stored)
 		retries := stored.Queue(rowformat.RetryQueue("c"))
 		ls.Add(t.Context(), "c", "", retries, watermill.NopLogger{})
 

@@ -78,7 +78,7 @@ type expiredLease struct {
 	started bool // the handler had started under that lease
 }
 
-// Values of the column lease_expired of stored.sql, if the claim has taken over an expired lease. For any other row, the
+// Values of the column lease_expired of inbox_sqlqueue.sql, if the claim has taken over an expired lease. For any other row, the
 // column is 0.
 const (
 	expiredBeforeStart = 1 // no start of a handler was recorded under the expired lease

@@ -1,6 +1,6 @@
 // Package sqlqueue leases the rows of a table of messages, and records what became of them. The outbox is one such queue,
 // in outbox_messages. The inbox has two for each consumer, in inbox_stored. The statements have the same names in
-// outbox.sql and stored.sql.
+// outbox.sql and inbox_sqlqueue.sql.
 //
 //   - claim.go leases rows. claim_scan.go, claim_topics.go and claim_gate.go are its three ways to search for them.
 //   - lease.go renews, releases and rejects leased rows, and complete.go finishes those of the outbox.
@@ -54,7 +54,7 @@ type InboxTable struct {
 
 // NewInboxTable returns the table in the database of work. It does not connect to the database.
 func NewInboxTable(work *uow.UnitOfWork) *InboxTable {
-	db := sqlrun.New(work, "stored.sql")
+	db := sqlrun.New(work, "inbox_sqlqueue.sql")
 	return &InboxTable{db: db, sql: chooseStatements(db, storage.Inbox)}
 }
 

@@ -71,12 +71,12 @@ type Failure struct {
 func (h *History) Record(
 	ctx context.Context,
 	f Failure,
-	wanted func(context.Context, *sqlrun.Runner) (bool, error),
+	wanted func(context.Context) (bool, error),
 ) (added bool, err error) {
 	isWanted := true
 	succeeded, err := h.tryInSavepoint(ctx, func(ctx context.Context) (err error) {
 		if wanted != nil {
-			isWanted, err = wanted(ctx, h.db)
+			isWanted, err = wanted(ctx)
 			if err != nil {
 				return err
 			}

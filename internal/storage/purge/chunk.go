@@ -3,7 +3,7 @@
 // A deleted row stays in its indexes until the database's vacuum removes it. Some expired rows are also protected
 // from the purge, such as the inbox rows that a dead message still needs. A search from the oldest row would pass
 // all of those again for every chunk, so each chunk starts where the previous chunk ended. The statements are in
-// the dialect's purge.sql.
+// the dialect's purge.sql and inbox_retention.sql.
 package purge
 
 import (
@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// File is the dialect's file with the purge statements.
+// File is the dialect's file with the purge statements of the outbox and of package activity.
 const File = "purge.sql"
 
 // A Cursor is a position in the order in which rows expire. The zero value precedes all rows.

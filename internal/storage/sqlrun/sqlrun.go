@@ -4,8 +4,7 @@ package sqlrun
 
 import (
 	"context"
-	"errors"
-	"maps"
+	"fmt"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
@@ -37,24 +36,7 @@ type Runner struct {
 // New returns a runner for the statements in files. It does not query the database. If work is invalid
 // or a file cannot be loaded, every statement except [NoStatement] fails with [Runner.Err].
 func New(work *uow.UnitOfWork, files ...string) *Runner {
-	r := &Runner{work: work, sql: dialect.Queries{}, err: work.Validate()}
-	if r.err != nil {
-		return r
-	}
-
-	r.planner.sql, r.err = work.Dialect().Load("planner.sql")
-	if r.err != nil {
-		return r
-	}
-
-	// Load has checked that the whole dialect is complete.
-	for _, file := range files {
-		queries, err := work.Dialect().Queries(file)
-		maps.Copy(r.sql, queries)
-		r.err = errors.Join(r.err, err)
-	}
-
-	return r
+	return NewLoader(work).Load(files...)
 }
 
 // Err returns the error that makes the runner unusable, or nil.
@@ -96,12 +78,17 @@ func (r *Runner) Exec(ctx context.Context, name string, args ...any) (int64, err
 		return 0, nil
 	}
 
+	text, err := r.lookUp(name)
+	if err != nil {
+		return 0, err
+	}
+
 	conn, err := r.conn(ctx)
 	if err != nil {
 		return 0, err
 	}
 
-	return conn.Exec(ctx, r.sql[name], args...)
+	return conn.Exec(ctx, text, args...)
 }
 
 // Each runs a statement in the transaction of ctx, and calls fn for every row. fn must not run other
@@ -157,12 +144,31 @@ func (r *Runner) Row(ctx context.Context, name string, args []any, dest ...any) 
 
 // query runs a statement in the transaction of ctx. name must not be [NoStatement].
 func (r *Runner) query(ctx context.Context, name string, args []any) (uow.Rows, error) {
+	text, err := r.lookUp(name)
+	if err != nil {
+		return nil, err
+	}
+
 	conn, err := r.conn(ctx)
 	if err != nil {
 		return nil, err
 	}
 
-	return conn.Query(ctx, r.sql[name], args...)
+	return conn.Query(ctx, text, args...)
+}
+
+// lookUp returns the SQL of a statement. It fails if the runner's files lack the statement, because PostgreSQL and
+// SQLite would run an empty text without an error.
+func (r *Runner) lookUp(name string) (string, error) {
+	if r.err != nil {
+		return "", r.err
+	}
+
+	text, isLoaded := r.sql[name]
+	if !isLoaded {
+		return "", fmt.Errorf("the statement %q is not in the component's SQL files", name)
+	}
+	return text, nil
 }
 
 // conn returns the connection of the transaction in ctx. It fails if there is none or the runner is unusable.

@@ -44,7 +44,12 @@ func (r *Runner) queryWithoutTx(ctx context.Context, name string, args []any) (u
 		return nil, errors.ErrUnsupported
 	}
 
-	return backend.Of(r.work).Look(ctx, r.sql[name], args...)
+	text, err := r.lookUp(name)
+	if err != nil {
+		return nil, err
+	}
+
+	return backend.Of(r.work).Look(ctx, text, args...)
 }
 
 // Autocommit is like [Runner.EachWithoutTx] for a write, which runs at the server's default isolation level. It returns

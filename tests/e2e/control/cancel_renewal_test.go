@@ -155,7 +155,7 @@ func TestF3_CancelDoesNotWaitForAFencedMessage(t *testing.T) {
 	onEngines(t, func(t *testing.T, s stores) {
 		f := newInboxFixture(t, s)
 		f.store = inboxstore.New(s.work, inboxstore.LockWait(time.Hour))
-		queries, err := s.work.Dialect().Queries("fence.sql")
+		queries, err := s.work.Dialect().Queries("inbox_dedup.sql")
 		require.NoError(t, err)
 
 		for _, fence := range []string{"mark_processed", "mark_processed_one"} {

@@ -97,7 +97,7 @@ func TestA6_LinkingAFormerNameDoesNotScanTheInbox(t *testing.T) {
 
 		check := func() {
 			if d.Engine == "sqlite" {
-				renameCostRequireSearch(t, d, "consumer.sql", "has_rows_of_former_name", "shop/shared", "marker", "shared")
+				renameCostRequireSearch(t, d, "inbox_dedup.sql", "has_rows_of_former_name", "shop/shared", "marker", "shared")
 				return
 			}
 

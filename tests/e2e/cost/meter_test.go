@@ -94,9 +94,9 @@ func (m *meter) record(statement string, c cost) {
 	}
 
 	if u := (use{statement, m.operation}); u.operation != "" {
-		if statement == "fence.sql mark_processed_one_restoring" { // it replaces mark_processed_one in small tables, so the two are compared
+		if statement == "inbox_dedup.sql mark_processed_one_restoring" { // it replaces mark_processed_one in small tables, so the two are compared
 			m.costs[u] = cost{}
-			u.statement = "fence.sql mark_processed_one"
+			u.statement = "inbox_dedup.sql mark_processed_one"
 		}
 		m.costs[u] = cost{max(m.costs[u].rows, c.rows), max(m.costs[u].buffers, c.buffers)}
 	}

@@ -19,7 +19,7 @@ var bulkOperations = []operation{
 			equal(nil, inboxtest.Protocol(f.in).Bury(ctx, dead))
 		}
 
-		f.statement(ctx, "lifecycle.sql delete_stored_row", -1)
+		f.statement(ctx, "inbox_record.sql delete_stored_row", -1)
 	}},
 	{"inbox: give up and replay a page", func(ctx context.Context, f *fixture) {
 		e := f.accepted()

@@ -13,11 +13,11 @@ var digestOperations = []operation{
 	{"inbox: read and change digests", func(ctx context.Context, f *fixture) {
 		const noRow = -1
 		f.statement(ctx, "state.sql list_inbox_displaced", "[1, 2]")
-		f.statement(ctx, "digests.sql read_content_without_digest", 1)
-		f.statement(ctx, "digests.sql set_digest", noRow, 1)
-		f.statement(ctx, "digests.sql lock_idle", "[1, 2]")
-		f.statement(ctx, "digests.sql scan_dead", 0, 0, page)
-		f.statement(ctx, "digests.sql scan_retries", retryQueue(subject.consumer), "", page)
+		f.statement(ctx, "inbox_record.sql read_content_without_digest", 1)
+		f.statement(ctx, "inbox_record.sql set_digest", noRow, 1)
+		f.statement(ctx, "inbox_retention.sql lock_idle", "[1, 2]")
+		f.statement(ctx, "inbox_retention.sql scan_dead", 0, 0, page)
+		f.statement(ctx, "inbox_retention.sql scan_retries", retryQueue(subject.consumer), "", page)
 		f.statement(ctx, "inbox_erase.sql list_inbox_consumers")
 		f.statement(ctx, "inbox_erase.sql erase_digests", fmt.Sprintf(`[{"consumer": %q, "id": %q}]`, subject.consumer, f.id()))
 	}},

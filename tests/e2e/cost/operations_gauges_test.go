@@ -16,7 +16,7 @@ var gaugeOperations = []operation{
 	}},
 	{"inbox: check for blocked retries", func(ctx context.Context, f *fixture) {
 		for _, queue := range []string{retryQueue(subject.consumer), subject.consumer, retryQueue(idle.consumer)} {
-			f.statement(ctx, "backlog.sql has_due_keyed_row", queue)
+			f.statement(ctx, "inbox_wakeup.sql has_due_keyed_row", queue)
 		}
 	}},
 }

@@ -239,7 +239,7 @@ var inboxOperations = []operation{
 		equal(false, kept)
 	}},
 	{"inbox: summarize the stored messages", func(ctx context.Context, f *fixture) {
-		query := must(f.work.Dialect().Load("retry.sql"))["summarize_stored"]
+		query := must(f.work.Dialect().Load("inbox_ordering.sql"))["summarize_stored"]
 		check(sqlrows.Each(must(backend.Of(f.work).Look(ctx, query, retryQueue(subject.consumer), subject.consumer)), func(scan sqlrows.Scan) error {
 			return scan(new(int), new(string))
 		}))
@@ -253,7 +253,7 @@ var inboxOperations = []operation{
 			ids = append(ids, f.id())
 		}
 
-		query := must(f.work.Dialect().Load("retry.sql"))["find_stored_keys_and_ids"]
+		query := must(f.work.Dialect().Load("inbox_ordering.sql"))["find_stored_keys_and_ids"]
 		rows := must(backend.Of(f.work).Look(ctx, query, retryQueue(subject.consumer), subject.consumer, string(must(json.Marshal(keys))), string(must(json.Marshal(ids)))))
 		check(sqlrows.Each(rows, func(scan sqlrows.Scan) error {
 			var key, id int

@@ -56,8 +56,8 @@ var otherOperations = []operation{
 		f.statement(ctx, "heartbeat.sql delete_heartbeat", id)
 	}},
 	{"expired leases", func(ctx context.Context, f *fixture) {
-		f.statement(ctx, "failures.sql count_expired_leases", "[-1, -2]")
-		f.statement(ctx, "failures.sql back_off_expired_leases", fmt.Sprintf(`[{"seq": %d, "lease_token": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
+		f.statement(ctx, "inbox_subscriber.sql count_expired_leases", "[-1, -2]")
+		f.statement(ctx, "inbox_subscriber.sql back_off_expired_leases", fmt.Sprintf(`[{"seq": %d, "lease_token": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
 	}},
 	{"recurring message", func(ctx context.Context, f *fixture) {
 		name := f.id()
@@ -71,15 +71,15 @@ var otherOperations = []operation{
 	{"rare statements", func(ctx context.Context, f *fixture) {
 		id := f.id()
 		queue := retryQueue(subject.consumer)
-		f.statement(ctx, "retry.sql merge_keys", queue, "topic", idle.topic)
-		f.statement(ctx, "retry.sql leave_backlog", queue, id, rowformat.BacklogKeyPrefix)
-		f.statement(ctx, "attempts.sql lock_leased", 1, "none")
+		f.statement(ctx, "inbox_ordering.sql merge_keys", queue, "topic", idle.topic)
+		f.statement(ctx, "inbox_record.sql leave_backlog", queue, id, rowformat.BacklogKeyPrefix)
+		f.statement(ctx, "inbox_failures.sql lock_leased", 1, "none")
 		f.statement(ctx, "attempts.sql trim_attempts", "inbox", fmt.Sprintf(`[{"name": %q, "id": %q}]`, subject.consumer, id), page)
 		f.statement(ctx, "inbox_erase.sql delete_tenant_attempts", subject.consumer, id, "")
 		f.statement(ctx, "inbox_erase.sql read_payload", 1)
-		f.statement(ctx, "purge.sql strip_stored_rows", "[-1, -2]")
+		f.statement(ctx, "inbox_retention.sql strip_stored_rows", "[-1, -2]")
 		f.statement(ctx, "inbox_cancel.sql release_unstarted_claim", 1, rowformat.ClaimedSuffix)
-		for _, file := range []string{"outbox.sql", "stored.sql"} {
+		for _, file := range []string{"outbox.sql", "inbox_sqlqueue.sql"} {
 			f.statement(ctx, file+" reserve_numbers", page)
 			f.statement(ctx, file+" is_sequence_behind")
 		}
@@ -87,8 +87,8 @@ var otherOperations = []operation{
 		f.statement(ctx, "outbox_cancel.sql lock_outbox_state", subject.topic, id)
 		f.statement(ctx, "outbox.sql read_last_number")
 		f.statement(ctx, "outbox.sql is_table_unmodified")
-		f.statement(ctx, "poll.sql use_indexes_to_poll")
-		f.statement(ctx, "inbox.sql has_own_rows")
+		f.statement(ctx, "inbox_subscriber.sql use_indexes_to_poll")
+		f.statement(ctx, "inboxstore.sql has_own_rows")
 	}},
 	{"read the catalog", func(ctx context.Context, f *fixture) {
 		if f.name == postgres.name { // stands in for the catalog of Citus

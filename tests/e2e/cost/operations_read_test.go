@@ -22,7 +22,7 @@ var readOperations = []operation{
 		equal(inboxstore.Stored{}, must(f.in.Stored(ctx, idle.consumer)))
 	}},
 	{"inbox: poll", func(ctx context.Context, f *fixture) {
-		f.statement(ctx, "poll.sql list_due_queues", fmt.Sprintf("[%q, %q, %q]", subject.consumer, retryQueue(subject.consumer), idle.consumer))
+		f.statement(ctx, "inbox_subscriber.sql list_due_queues", fmt.Sprintf("[%q, %q, %q]", subject.consumer, retryQueue(subject.consumer), idle.consumer))
 	}},
 	{"inbox: list", func(ctx context.Context, f *fixture) { listInbox(ctx, f, "") }},
 	{"inbox: list a consumer", func(ctx context.Context, f *fixture) { listInbox(ctx, f, subject.consumer) }},

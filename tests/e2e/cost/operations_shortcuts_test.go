@@ -17,7 +17,7 @@ import (
 var shortcutOperations = []operation{
 	{"shortcuts: claim", func(ctx context.Context, f *fixture) {
 		out := sqlrun.New(f.work, "outbox.sql")
-		stored := sqlrun.New(f.work, "stored.sql")
+		stored := sqlrun.New(f.work, "inbox_sqlqueue.sql")
 		const anyTime, noMark = -1 << 56, math.MinInt64
 		rolledBack(ctx, f, func(ctx context.Context) {
 			check(out.Run(ctx, "has_claimable_rows", anyTime, noMark))

@@ -36,8 +36,8 @@ var throttleOperatorOperations = []operation{
 		tenant := f.id()
 		f.exec("INSERT INTO inbox_stored_rates VALUES (" + quote(subject.consumer) + ", " + quote(tenant) + ", 1, 1, 1)")
 		f.statement(ctx, "throttle_operator.sql list_limited_consumers", 30_000_000)
-		f.statement(ctx, "throttle_operator.sql list_consumers_of_tenant", tenant)
-		f.statement(ctx, "throttle_operator.sql clear_last_tenant", subject.consumer, tenant)
-		f.statement(ctx, "throttle_operator.sql delete_rate", subject.consumer, tenant)
+		f.statement(ctx, "inbox_erase.sql list_consumers_of_tenant", tenant)
+		f.statement(ctx, "inbox_erase.sql clear_last_tenant", subject.consumer, tenant)
+		f.statement(ctx, "inbox_erase.sql delete_rate", subject.consumer, tenant)
 	}},
 }

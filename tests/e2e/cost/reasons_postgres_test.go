@@ -11,8 +11,8 @@ var postgresReasons = map[string]string{
 	"outbox.sql list_messages [outbox: list running]":                                     sortsRunning,
 	"outbox.sql list_messages [backlog, outbox: list running]":                            sortsRunning,
 
-	"retry.sql find_topic_head [inbox: check an ordered topic]": passesOtherTopics,
-	"retry.sql merge_keys": passesOtherTopics,
+	"inbox_ordering.sql find_topic_head [inbox: check an ordered topic]": passesOtherTopics,
+	"inbox_ordering.sql merge_keys":                                      passesOtherTopics,
 }
 
 const (

@@ -43,7 +43,7 @@ func edited(t *testing.T, tree fs.FS, file, text, replacement string) fs.FS {
 	return files
 }
 
-// reporting returns a dialect whose server_version statement selects expression.
+// reporting returns a dialect whose read_server_version statement selects expression.
 func reporting(t *testing.T, d dialect.Dialect, expression string) dialect.Dialect {
 	queries, err := d.Queries("database.sql")
 	require.NoError(t, err)
@@ -158,7 +158,7 @@ func TestA14_StartupReadsTheInboxOnlyForATrigger(t *testing.T) {
 	db := open(t, "postgres", servicetest.PostgresDSN(t), 1)
 	require.NoError(t, migrate.Up(t.Context(), db, dialect.Postgres))
 	d := dialect.Postgres
-	d.SQL = edited(t, d.SQL, "inbox.sql", "FROM ONLY inbox_messages", "FROM ONLY no_such_table")
+	d.SQL = edited(t, d.SQL, "inboxstore.sql", "FROM ONLY inbox_messages", "FROM ONLY no_such_table")
 	require.NoError(t, inboxstore.New(readCommitted(db, d)).Check(t.Context()))
 }
 
@@ -192,7 +192,7 @@ func TestA14_FailureNamesAnUnsupportedEngine(t *testing.T) {
 
 		d = base.dialect
 		require.NoError(t, migrate.Up(t.Context(), db, d))
-		d.SQL = edited(t, d.SQL, "inbox.sql", "-- name: read_isolation_level\n", "-- name: read_isolation_level\nSELECT 1 FROM no_such_table;\n-- name: unused\n")
+		d.SQL = edited(t, d.SQL, "database.sql", "-- name: read_isolation_level\n", "-- name: read_isolation_level\nSELECT 1 FROM no_such_table;\n-- name: unused\n")
 		requireNamed(d, "no_such_table", checkInbox)
 	})
 }

@@ -52,7 +52,7 @@ func (db *database) crowd(queue string) error {
 
 // logDueClaims makes PostgreSQL record the queue of each row that claim_due_keys leases, in the table due_claims.
 func (db *database) logDueClaims(t *testing.T) {
-	statements, err := dialect.Postgres.Load("stored.sql")
+	statements, err := dialect.Postgres.Load("inbox_sqlqueue.sql")
 	require.NoError(t, err)
 	_, err = db.Exec(`CREATE TABLE due_claims (queue text);
 		CREATE FUNCTION log_claim() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO due_claims VALUES (NEW.consumer); RETURN NULL; END';

@@ -117,7 +117,7 @@ func (m *machine) claim(work *uow.UnitOfWork, queues []string) map[string][]outb
 
 // omittedByPoll returns the queues that the dialect's poll statement does not report.
 func omittedByPoll(ctx context.Context, work *uow.UnitOfWork, queues []string) ([]string, error) {
-	statements, err := work.Dialect().Load("poll.sql")
+	statements, err := work.Dialect().Load("inbox_subscriber.sql")
 	if err != nil {
 		return nil, err
 	}

@@ -113,7 +113,7 @@ func (r reader) statement(t *testing.T, rows int, statement string, column int, 
 			require.NoError(t, err, statement)
 
 			columns := resultColumns[name]
-			if file == "stored.sql" && strings.HasPrefix(name, "claim_") {
+			if file == "inbox_sqlqueue.sql" && strings.HasPrefix(name, "claim_") {
 				columns += 2 // digest and must_run
 			}
 
@@ -177,18 +177,18 @@ func TestC3_C7_ClaimsReadFewRowsBesideBacklogs(t *testing.T) {
 		return append([]any{"owner", "token", 1_000_000, 10, 2, keys, 20, int64(-1) << 56, true, 1_000_000}, more...)
 	}
 	heads := []string{"3001", "3002", "3003", "3004", "3005", "3006"}
-	for file, queue := range map[string][]any{"outbox.sql": nil, "stored.sql": {"billing", ""}} {
+	for file, queue := range map[string][]any{"outbox.sql": nil, "inbox_sqlqueue.sql": {"billing", ""}} {
 		require.ElementsMatch(t, heads, r.statement(t, 1500, file+" claim_bounded", 1, claim("", queue...)...), "deep keys")
 		require.Equal(t, []string{"s1015"}, r.statement(t, 1500, file+" claim_bounded", 0, claim("b", queue...)...), "the 20th scheduled key")
 		require.ElementsMatch(t, append(heads, "6001"), r.statement(t, 1500, file+" claim_due_keys", 1, claim("", queue...)...))
 	}
 
 	// A claim from a retry queue also examines the main queue's due rows, up to its limit.
-	require.Equal(t, []string{"+"}, r.statement(t, 500, "stored.sql claim_due_keys", 0, claim("", rowformat.RetryQueue("billing"), "")...))
+	require.Equal(t, []string{"+"}, r.statement(t, 500, "inbox_sqlqueue.sql claim_due_keys", 0, claim("", rowformat.RetryQueue("billing"), "")...))
 
 	// A claim from a retry queue compares its row with only the first row of the key in the main queue.
 	execute(t, r.db, `UPDATE inbox_stored SET consumer = '`+rowformat.RetryQueue("billing")+`' WHERE seq = 3003`)
-	require.Equal(t, []string{"3003"}, r.statement(t, 500, "stored.sql claim_bounded", 1, claim("", rowformat.RetryQueue("billing"), "")...))
+	require.Equal(t, []string{"3003"}, r.statement(t, 500, "inbox_sqlqueue.sql claim_bounded", 1, claim("", rowformat.RetryQueue("billing"), "")...))
 
 	execute(t, r.db, `UPDATE outbox_messages SET topic = 'paused' WHERE seq <= 3000`)
 	filter := fmt.Sprintf(`{"regexp": "^%X$"}`, "orders")

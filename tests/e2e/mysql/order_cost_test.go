@@ -39,15 +39,15 @@ func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 		file, name string
 		args       []any
 	}{
-		{"retry.sql", "find_key_head", []any{keyed, "scheduled"}},
-		{"retry.sql", "find_topic_head", []any{keyed, "key-7", "orders", topicKey}},
-		{"retry.sql", "find_topic_head", []any{keyed, topicKey, "orders", topicKey}},
-		{"retry.sql", "find_topic_head", []any{serial, "key-7", "orders", topicKey}},
-		{"retry.sql", "find_topic_head", []any{serial, topicKey, "orders", topicKey}},
-		{"retry.sql", "merge_keys", []any{serial, topicKey, "orders"}},
-		{"retry.sql", "leave_backlog", []any{serial, "7", "(topic"}},
-		{"stored.sql", "claim_bounded", []any{"owner", "receipt", 1000000, 10, 5, "l", 1000, int64(-1) << 56, true, 1000000, keyed, ""}},
-		{"failures.sql", "extend_grace", []any{"billing", 0}},
+		{"inbox_ordering.sql", "find_key_head", []any{keyed, "scheduled"}},
+		{"inbox_ordering.sql", "find_topic_head", []any{keyed, "key-7", "orders", topicKey}},
+		{"inbox_ordering.sql", "find_topic_head", []any{keyed, topicKey, "orders", topicKey}},
+		{"inbox_ordering.sql", "find_topic_head", []any{serial, "key-7", "orders", topicKey}},
+		{"inbox_ordering.sql", "find_topic_head", []any{serial, topicKey, "orders", topicKey}},
+		{"inbox_ordering.sql", "merge_keys", []any{serial, topicKey, "orders"}},
+		{"inbox_record.sql", "leave_backlog", []any{serial, "7", "(topic"}},
+		{"inbox_sqlqueue.sql", "claim_bounded", []any{"owner", "receipt", 1000000, 10, 5, "l", 1000, int64(-1) << 56, true, 1000000, keyed, ""}},
+		{"inbox_failures.sql", "extend_grace", []any{"billing", 0}},
 	} {
 		queries, err := dialect.MySQL.Queries(s.file)
 		require.NoError(t, err)

@@ -25,8 +25,8 @@ import (
 func TestC5_B7_ManyDeadRowsAreChangedAtOnce(t *testing.T) {
 	db, _ := fixture.OpenPostgresDSN(t)
 	const dead = 1000
-	for _, c := range []struct{ file, table, columns, values string }{
-		{"outbox.sql", "outbox_messages", "", ""}, {"dead.sql", "inbox_stored", "consumer, ", "'billing', "},
+	for _, c := range []struct{ table, columns, values string }{
+		{"outbox_messages", "", ""}, {"inbox_stored", "consumer, ", "'billing', "},
 	} {
 		_, err := db.Exec(fmt.Sprintf(`ALTER TABLE %[1]s SET (autovacuum_enabled = false);
 			INSERT INTO %[1]s (%[2]stopic, message_id, payload, metadata, due_at) SELECT %[3]s'topic', 'w' || i, 'x', '{}', now() FROM generate_series(1, 15) AS i;
@@ -47,8 +47,8 @@ func TestC5_B7_ManyDeadRowsAreChangedAtOnce(t *testing.T) {
 	for _, s := range []struct{ file, name, rows string }{
 		{file: "outbox.sql", name: "requeue_dead_rows", rows: numbers},
 		{file: "outbox.sql", name: "discard_dead_rows", rows: numbers},
-		{file: "bulk.sql", name: "replay_stored_rows", rows: records},
-		{file: "dead.sql", name: "discard_dead", rows: numbers},
+		{file: "inbox_retries.sql", name: "replay_stored_rows", rows: records},
+		{file: "inbox_record.sql", name: "discard_dead", rows: numbers},
 	} {
 		queries, err := dialect.Postgres.Queries(s.file)
 		require.NoError(t, err)

@@ -237,7 +237,7 @@ func TestC8_KeylessClaimsSkipKeyedRowsThatASnapshotRetains(t *testing.T) {
 		}
 
 		require.Less(t, least, limit, "buffers of a claim")
-		statements, err := dialect.Postgres.Load(map[string]string{"inbox_stored": "stored.sql", "outbox_messages": "outbox.sql"}[q.table])
+		statements, err := dialect.Postgres.Load(map[string]string{"inbox_stored": "inbox_sqlqueue.sql", "outbox_messages": "outbox.sql"}[q.table])
 		require.NoError(t, err)
 		require.True(t, slices.Contains(q.queries, statements["claim_keyless"]) || slices.Contains(q.queries, statements["claim_keyless_one"]))
 		require.NotContains(t, q.queries, statements["claim_marked"])

@@ -28,11 +28,11 @@ func TestC3_ClaimDoesNotReadTheBacklog(t *testing.T) {
 		{"outbox.sql", "use_indexes_to_claim", "claim_keyless", claim + ", " + noMark},
 		{"outbox.sql", "use_indexes_to_claim", "claim_marked_one", "'o', 'r', 60000000, 0, " + noMark},
 		{"outbox.sql", "use_indexes_to_claim", "list_claimable_keys_marked", everyTopic + ", '', 1000, " + noMark},
-		{"stored.sql", "use_indexes_to_claim", "claim_marked", claim + ", 'billing', '', " + noMark},
-		{"stored.sql", "use_indexes_to_claim", "claim_marked", claim + ", 'billing', '', 1"},
-		{"stored.sql", "use_indexes_to_claim", "claim_keyless", claim + ", 'billing', '', " + noMark},
-		{"stored.sql", "use_indexes_to_claim", "claim_keyless", claim + ", 'billing', '', 1"},
-		{"poll.sql", "use_indexes_to_poll", "list_due_queues", `'["billing"]'`},
+		{"inbox_sqlqueue.sql", "use_indexes_to_claim", "claim_marked", claim + ", 'billing', '', " + noMark},
+		{"inbox_sqlqueue.sql", "use_indexes_to_claim", "claim_marked", claim + ", 'billing', '', 1"},
+		{"inbox_sqlqueue.sql", "use_indexes_to_claim", "claim_keyless", claim + ", 'billing', '', " + noMark},
+		{"inbox_sqlqueue.sql", "use_indexes_to_claim", "claim_keyless", claim + ", 'billing', '', 1"},
+		{"inbox_subscriber.sql", "use_indexes_to_poll", "list_due_queues", `'["billing"]'`},
 	}
 
 	db, _ := fixture.OpenPostgresDSN(t)

@@ -29,14 +29,14 @@ func TestB13_B15_OrderingStatementsDoNotReadTheBacklog(t *testing.T) {
 	require.NoError(t, err)
 
 	statements := []struct{ file, name, args string }{
-		{"retry.sql", "find_key_head", keyed + ", 'scheduled'"},
-		{"retry.sql", "find_topic_head", keyed + ", 'key-7', 'orders', '(topic orders)'"},
-		{"retry.sql", "find_topic_head", keyed + ", '(topic orders)', 'orders', '(topic orders)'"},
-		{"retry.sql", "find_topic_head", serial + ", 'key-7', 'orders', '(topic orders)'"},
-		{"retry.sql", "find_topic_head", serial + ", '(topic orders)', 'orders', '(topic orders)'"},
-		{"retry.sql", "merge_keys", serial + ", '(topic orders)', 'orders'"},
-		{"retry.sql", "leave_backlog", serial + ", '7', '(topic'"},
-		{"failures.sql", "extend_grace", "'billing', 0"},
+		{"inbox_ordering.sql", "find_key_head", keyed + ", 'scheduled'"},
+		{"inbox_ordering.sql", "find_topic_head", keyed + ", 'key-7', 'orders', '(topic orders)'"},
+		{"inbox_ordering.sql", "find_topic_head", keyed + ", '(topic orders)', 'orders', '(topic orders)'"},
+		{"inbox_ordering.sql", "find_topic_head", serial + ", 'key-7', 'orders', '(topic orders)'"},
+		{"inbox_ordering.sql", "find_topic_head", serial + ", '(topic orders)', 'orders', '(topic orders)'"},
+		{"inbox_ordering.sql", "merge_keys", serial + ", '(topic orders)', 'orders'"},
+		{"inbox_record.sql", "leave_backlog", serial + ", '7', '(topic'"},
+		{"inbox_failures.sql", "extend_grace", "'billing', 0"},
 	}
 
 	for _, statistics := range []string{"SELECT", "ANALYZE"} {

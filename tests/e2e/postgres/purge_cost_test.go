@@ -65,7 +65,7 @@ func TestA18_PurgeReadsWhatItDeletes(t *testing.T) {
 
 func purgePlan(t *testing.T, db *sqlx.DB, age time.Duration, chunk int) fixture.Plan {
 	t.Helper()
-	queries, err := dialect.Postgres.Queries("purge.sql")
+	queries, err := dialect.Postgres.Queries("inbox_retention.sql")
 	require.NoError(t, err)
 	return fixture.ExplainAfter(t, db, useIndexes(t), queries["purge_inbox_rows"], time.Now().Add(-age).UnixMicro(), chunk, 0)
 }

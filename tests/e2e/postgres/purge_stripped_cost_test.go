@@ -36,19 +36,19 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 			file, name string
 			args       []any
 		}{
-			{"fence.sql", "mark_started", []any{rows + 1, "r", " (claimed)"}},
+			{"inbox_subscriber.sql", "mark_started", []any{rows + 1, "r", " (claimed)"}},
 			{"inbox_cancel.sql", "release_unstarted_claim", []any{rows + 1, " (claimed)"}},
-			{"purge.sql", "lock_expired_stored", []any{time.Now().Add(-time.Hour).UnixMicro(), chunk, 0, 0, "canceled"}},
-			{"purge.sql", "strip_stored_rows", []any{"[1, 3]"}},
-			{"purge.sql", "delete_expired", []any{"[1, 3]"}},
-			{"purge.sql", "delete_related", []any{`[{"consumer": "billing", "id": "2"}]`}},
+			{"inbox_retention.sql", "lock_expired_stored", []any{time.Now().Add(-time.Hour).UnixMicro(), chunk, 0, 0, "canceled"}},
+			{"inbox_retention.sql", "strip_stored_rows", []any{"[1, 3]"}},
+			{"inbox_retention.sql", "delete_expired", []any{"[1, 3]"}},
+			{"inbox_retention.sql", "delete_related", []any{`[{"consumer": "billing", "id": "2"}]`}},
 			{"outbox_erase.sql", "lock_rows", []any{"5000ms", "[1, 3]"}},
 		} {
 			queries, err := dialect.Postgres.Queries(c.file)
 			require.NoError(t, err)
 
 			before := "SELECT 1"
-			if c.file == "purge.sql" {
+			if c.file == "inbox_retention.sql" {
 				before = useIndexes(t)
 			}
 

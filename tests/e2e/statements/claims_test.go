@@ -38,7 +38,7 @@ const (
 
 var (
 	claimVariants = []string{"claim_bounded", "claim_marked", "claim_due_keys"}
-	fileOf        = map[string]string{stored: "stored.", outbox: "outbox."}
+	fileOf        = map[string]string{stored: "inbox_sqlqueue.", outbox: "outbox."}
 )
 
 // rowKinds returns a row in each situation that a claim distinguishes, for each queue.
@@ -424,14 +424,14 @@ func TestB13_LookupsFindTheRowsOfAKey(t *testing.T) {
 					first = retry
 				}
 
-				got := tx.run("retry.find_topic_head", args{"queue": retries, "orderingKey": r.orderingKey, "topic": "x", "topicKey": "topic"})
+				got := tx.run("inbox_ordering.find_topic_head", args{"queue": retries, "orderingKey": r.orderingKey, "topic": "x", "topicKey": "topic"})
 				require.Equal(tx.t, []string{first.id + ":0"}, got, r.orderingKey)
 			}
 		})
 
 		d.subtest(t, "rows with the key of the topic", func(tx transaction) {
 			lookUp := func(topicKey string) []string {
-				return tx.run("retry.find_topic_head", args{"queue": retries, "orderingKey": "unused", "topic": "x", "topicKey": topicKey})
+				return tx.run("inbox_ordering.find_topic_head", args{"queue": retries, "orderingKey": "unused", "topic": "x", "topicKey": topicKey})
 			}
 
 			require.Equal(tx.t, []string{":0"}, lookUp("a"))
@@ -449,7 +449,7 @@ func TestB13_LookupsFindTheRowsOfAKey(t *testing.T) {
 				}
 			}
 
-			got := tx.run("retry.find_stored_keys_and_ids", args{
+			got := tx.run("inbox_ordering.find_stored_keys_and_ids", args{
 				"queue":        retries,
 				"consumer":     "c",
 				"orderingKeys": sqlrun.JSON(each(rows, func(r row) string { return r.orderingKey })),
@@ -470,7 +470,7 @@ func TestB13_LookupsFindTheRowsOfAKey(t *testing.T) {
 				}
 			}
 
-			got := tx.run("retry.summarize_stored", args{"queue": retries, "consumer": "c"})
+			got := tx.run("inbox_ordering.summarize_stored", args{"queue": retries, "consumer": "c"})
 
 			require.Equal(tx.t, distinct(want), distinct(got))
 		})

@@ -175,13 +175,13 @@ func TestA18_PurgeLeavesNoCopyThatWouldRunAgain(t *testing.T) {
 	onEachDatabase(t, plan.rows, func(t *testing.T, d database) {
 		d.subtest(t, "dead copies under another ID", func(tx transaction) {
 			want := []string{"c:copy1:" + copies[1].metadata, "c:copy3:" + copies[3].metadata}
-			requireSame(tx.t, want, tx.run("purge.list_rows_with_other_id", args{}))
+			requireSame(tx.t, want, tx.run("inbox_retention.list_rows_with_other_id", args{}))
 		})
 
 		d.subtest(t, "deduplication records", func(tx transaction) {
 			before := tx.snapshot()
 
-			tx.run("purge.purge_inbox_rows", args{"cutoff": micros(-10), "limit": 1000, "cursor": 0})
+			tx.run("inbox_retention.purge_inbox_rows", args{"cutoff": micros(-10), "limit": 1000, "cursor": 0})
 
 			requireSame(tx.t, plan.deletedRecords, tx.changes(before))
 		})

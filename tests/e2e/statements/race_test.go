@@ -136,7 +136,7 @@ func TestA15_MySQLKeepsALeaseRenewedDuringATakeover(t *testing.T) {
 	} {
 		d.subtest(t, c.name, func(tx transaction) {
 			renew := "UPDATE inbox_messages SET lease_until = " + d.time(c.renewedUntil)
-			expire := d.statement(tx.t, "leased.delete_expired_leases")
+			expire := d.statement(tx.t, "inbox_dedup.delete_expired_leases")
 			expire.text = insertStep(tx.t, expire.text, "DELETE", renew)
 
 			tx.call(expire, args{"lockTimeout": 0, "consumer": "c", "id": "m", "tenant": "", "key": nil})

@@ -182,24 +182,24 @@ func scopeCases(rows []row) []scopeCase {
 
 	return []scopeCase{
 		{
-			statements:  []string{"stored.release_claims", "stored.reject_claims"},
+			statements:  []string{"inbox_sqlqueue.release_claims", "inbox_sqlqueue.reject_claims"},
 			args:        args{"leases": leases("c")},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},
 		{
-			statements:  []string{"stored.renew_claims"},
+			statements:  []string{"inbox_sqlqueue.renew_claims"},
 			args:        args{"leases": leases("c"), "duration": 1},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},
 		{
-			statements:  []string{"failures.back_off_expired_leases"},
+			statements:  []string{"inbox_subscriber.back_off_expired_leases"},
 			args:        args{"leases": leases("c")},
 			wantChanges: "~stored:running",
 		},
 		{
-			statements:  []string{"retry.delete_leased_retries"},
+			statements:  []string{"inbox_subscriber.delete_leased_retries"},
 			args:        args{"leases": leases("c")},
 			wantChanges: "-stored:running",
 		},
@@ -245,101 +245,101 @@ func scopeCases(rows []row) []scopeCase {
 		},
 
 		{
-			statements:  []string{"fence.mark_processed"},
-			followedBy:  "fence.mark_inbox_rows_processed",
+			statements:  []string{"inbox_dedup.mark_processed"},
+			followedBy:  "inbox_dedup.mark_inbox_rows_processed",
 			args:        args{"leases": leases("c")},
 			wantRows:    1,
 			wantChanges: "~stored:running ~dedup:running",
 		},
 		{
-			statements:  []string{"fence.mark_processed_one"},
+			statements:  []string{"inbox_dedup.mark_processed_one"},
 			args:        args{"seq": running, "token": "token"},
 			wantRows:    1,
 			wantChanges: "~stored:running ~dedup:running",
 		},
 		{
-			statements:  []string{"fence.mark_claimed_dead"},
-			followedBy:  "fence.delete_inbox_row_of_dead",
+			statements:  []string{"inbox_retries.mark_claimed_dead"},
+			followedBy:  "inbox_retries.delete_inbox_row_of_dead",
 			args:        args{"seq": running, "token": "token", "error": "failed", "failures": 1},
 			wantRows:    1,
 			wantChanges: "~stored:running -dedup:running",
 		},
 		{
-			statements:  []string{"fence.mark_started"},
+			statements:  []string{"inbox_subscriber.mark_started"},
 			args:        args{"seq": running, "token": "token", "ownerSuffix": "er"},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},
 		{
-			statements:  []string{"leased.acquire_lease"},
+			statements:  []string{"inbox_leases.acquire_lease"},
 			args:        args{"consumer": "c", "id": "done", "token": "new", "duration": 1},
 			wantChanges: "~dedup:done",
 		},
 		{
-			statements:  []string{"leased.renew_lease"},
+			statements:  []string{"inbox_leases.renew_lease"},
 			args:        args{"consumer": "c", "id": "held", "token": "token", "duration": 1},
 			wantChanges: "~dedup:held",
 		},
 		{
-			statements:  []string{"leased.complete_lease"},
+			statements:  []string{"inbox_leases.complete_lease"},
 			args:        args{"consumer": "c", "id": "held", "token": "token"},
 			wantChanges: "~dedup:held",
 		},
 		{
-			statements:  []string{"leased.release_lease"},
+			statements:  []string{"inbox_leases.release_lease"},
 			args:        args{"consumer": "c", "id": "held", "token": "token"},
 			wantChanges: "-dedup:held",
 		},
 		{
-			statements: []string{"lifecycle.is_retry_leased"},
+			statements: []string{"inbox_dedup.is_retry_leased"},
 			args:       args{"consumer": "c", "id": "retrying", "seq": seq(retries, "retrying"), "token": "token"},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.lock_stored_row"},
+			statements: []string{"inbox_record.lock_stored_row"},
 			args:       args{"seq": seq("c", "expired"), "token": "token"},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.lock_stored_row"},
+			statements: []string{"inbox_record.lock_stored_row"},
 			args:       args{"seq": seq("c", "expired"), "token": ""},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.lock_stored_row"},
+			statements: []string{"inbox_record.lock_stored_row"},
 			args:       args{"seq": seq("c", "pending"), "token": ""},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.lock_stored_row"},
+			statements: []string{"inbox_record.lock_stored_row"},
 			args:       args{"seq": running, "token": ""},
 		},
 		{
-			statements: []string{"lifecycle.read_stored_row"},
+			statements: []string{"inbox_record.read_stored_row"},
 			args:       args{"seq": running},
 			wantRows:   1,
 		},
 		{
-			statements:  []string{"lifecycle.set_must_run"},
+			statements:  []string{"inbox_record.set_must_run"},
 			args:        args{"queue": "c", "id": "running", "token": "token", "known": true},
 			wantChanges: "~stored:running",
 		},
 		{
-			statements: []string{"lifecycle.set_must_run"},
+			statements: []string{"inbox_record.set_must_run"},
 			args:       args{"queue": "c", "id": "running", "token": "stale", "known": true},
 		},
 		{
-			statements:  []string{"lifecycle.set_stored_identity"},
+			statements:  []string{"inbox_record.set_stored_identity"},
 			args:        args{"seq": seq("c", "dead"), "id": "moved", "key": nil, "metadata": "{}", "error": "failed", "digest": 1},
 			wantChanges: "-stored:dead +stored:moved",
 		},
 		{
-			statements:  []string{"lifecycle.delete_stored_row"},
+			statements:  []string{"inbox_record.delete_stored_row"},
 			args:        args{"seq": seq("c", "dead")},
 			wantChanges: "-stored:dead",
 		},
 		{
-			statements: []string{"lifecycle.update_stored_row"},
+			statements: []string{"inbox_retries.update_stored_row"},
 			args: args{
 				"seq": running, "queue": "c", "state": "dead", "tenant": "t", "key": nil,
 				"metadata": "{}", "error": "failed", "failures": 1, "delay": 0, "digest": 1,
@@ -347,40 +347,40 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "~stored:running",
 		},
 		{
-			statements: []string{"lifecycle.read_failing_duration", "dead.read_failure_count", "inbox.read_inbox_state"},
+			statements: []string{"inbox_failures.read_failing_duration", "inbox_failures.read_failure_count", "inbox_dedup.read_inbox_state"},
 			args:       args{"consumer": "c", "id": "running"},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"lifecycle.read_failing_duration", "dead.read_failure_count", "inbox.read_inbox_state"},
+			statements: []string{"inbox_failures.read_failing_duration", "inbox_failures.read_failure_count", "inbox_dedup.read_inbox_state"},
 			args:       args{"consumer": "c", "id": "foreign"},
 		},
 		{
-			statements:  []string{"dead.increment_failure_count"},
+			statements:  []string{"inbox_failures.increment_failure_count"},
 			args:        args{"consumer": "c", "id": "running", "topic": "x", "error": "failed", "increment": 1, "inHandler": true},
 			wantRows:    1,
 			wantChanges: "~failures:running",
 		},
 		{
-			statements:  []string{"dead.decrement_failure_count"},
+			statements:  []string{"inbox_failures.decrement_failure_count"},
 			args:        args{"consumer": "c", "id": "running"},
 			wantChanges: "~failures:running",
 		},
 		{
-			statements: []string{"dead.decrement_failure_count"},
+			statements: []string{"inbox_failures.decrement_failure_count"},
 			args:       args{"consumer": "c", "id": "pending"},
 		},
 		{
-			statements: []string{"dead.delete_failure_count_of_one"},
+			statements: []string{"inbox_failures.delete_failure_count_of_one"},
 			args:       args{"consumer": "c", "id": "running"},
 		},
 		{
-			statements:  []string{"dead.delete_failure_count_of_one", "dead.delete_failure_count"},
+			statements:  []string{"inbox_failures.delete_failure_count_of_one", "inbox_failures.delete_failure_count"},
 			args:        args{"consumer": "c", "id": "pending"},
 			wantChanges: "-failures:pending",
 		},
 		{
-			statements: []string{"dead.upsert_dead_row"},
+			statements: []string{"inbox_record.upsert_dead_row"},
 			args: args{
 				"consumer": "c", "id": "dead", "topic": "x", "payload": payload, "metadata": "{}",
 				"error": "failed", "failures": 1, "tenant": "t", "key": nil,
@@ -389,7 +389,7 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "~stored:dead",
 		},
 		{
-			statements: []string{"dead.upsert_dead_row"},
+			statements: []string{"inbox_record.upsert_dead_row"},
 			args: args{
 				"consumer": "c", "id": "foreign", "topic": "x", "payload": payload, "metadata": "{}",
 				"error": "failed", "failures": 1, "tenant": "t", "key": nil,
@@ -398,7 +398,7 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "+stored:foreign",
 		},
 		{
-			statements: []string{"retry.upsert_retry"},
+			statements: []string{"inbox_retries.upsert_retry"},
 			args: args{
 				"queue": retries, "id": "retry", "topic": "x", "payload": payload, "metadata": "{}",
 				"error": "failed", "failures": 1, "tenant": "t", "key": nil, "orderingKey": nil,
@@ -407,13 +407,13 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "~retries:retry",
 		},
 		{
-			statements:  []string{"retry.back_off_claimed"},
+			statements:  []string{"inbox_retries.back_off_claimed"},
 			args:        args{"seq": running, "token": "token", "error": "failed", "failures": 1, "delay": 1},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},
 		{
-			statements: []string{"retry.insert_blocked"},
+			statements: []string{"inbox_retries.insert_blocked"},
 			args: args{
 				"queue": retries, "id": "foreign", "topic": "x", "payload": payload, "metadata": "{}",
 				"tenant": "t", "key": nil, "orderingKey": "k", "digest": 1,
@@ -421,37 +421,37 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "+retries:foreign",
 		},
 		{
-			statements: []string{"retry.insert_blocked"},
+			statements: []string{"inbox_retries.insert_blocked"},
 			args: args{
 				"queue": retries, "id": "retry", "topic": "x", "payload": payload, "metadata": "{}",
 				"tenant": "t", "key": nil, "orderingKey": "k", "digest": 1,
 			},
 		},
 		{
-			statements:  []string{"retry.delete_stored_row_by_id"},
+			statements:  []string{"inbox_record.delete_stored_row_by_id"},
 			args:        args{"queue": retries, "id": "retry"},
 			wantChanges: "-retries:retry",
 		},
 		{
-			statements:  []string{"retry.leave_backlog"},
+			statements:  []string{"inbox_record.leave_backlog"},
 			args:        args{"queue": retries, "id": "retry", "keyPrefix": "re"},
 			wantChanges: "~retries:retry",
 		},
 		{
-			statements: []string{"retry.leave_backlog"},
+			statements: []string{"inbox_record.leave_backlog"},
 			args:       args{"queue": retries, "id": "retry", "keyPrefix": "other"},
 		},
 		{
-			statements: []string{"retry.leave_backlog"},
+			statements: []string{"inbox_record.leave_backlog"},
 			args:       args{"queue": retries, "id": "foreign", "keyPrefix": "fo"},
 		},
 		{
-			statements:  []string{"retry.merge_keys"},
+			statements:  []string{"inbox_ordering.merge_keys"},
 			args:        args{"queue": retries, "topicKey": "retry1", "topic": "x"},
 			wantChanges: "~retries:retry ~retries:retrying",
 		},
 		{
-			statements: []string{"retry.merge_keys"},
+			statements: []string{"inbox_ordering.merge_keys"},
 			args:       args{"queue": retries, "topicKey": "retry1", "topic": "y"},
 		},
 	}
@@ -499,18 +499,18 @@ func TestB17_C6_RowAfterItsLeaseEnds(t *testing.T) {
 			statement: "outbox.reject_claims", row: outgoing, delay: 1, allowed: 1, held: true,
 			want: result{state: "dead", failures: 1},
 		},
-		{statement: "stored.release_claims", row: accepted, want: result{state: "accepted"}},
-		{statement: "stored.reject_claims", row: accepted, want: result{state: "accepted", failures: 1}},
+		{statement: "inbox_sqlqueue.release_claims", row: accepted, want: result{state: "accepted"}},
+		{statement: "inbox_sqlqueue.reject_claims", row: accepted, want: result{state: "accepted", failures: 1}},
 		{
-			statement: "failures.back_off_expired_leases", row: accepted, delay: 1,
+			statement: "inbox_subscriber.back_off_expired_leases", row: accepted, delay: 1,
 			want: result{state: "accepted", failures: 1, delayed: true},
 		},
 		{
-			statement: "failures.back_off_expired_leases", row: waitingRetry, delay: 1,
+			statement: "inbox_subscriber.back_off_expired_leases", row: waitingRetry, delay: 1,
 			want: result{state: "accepted", failures: 0, delayed: true}, // it has only waited
 		},
 		{
-			statement: "failures.back_off_expired_leases", row: failedRetry, delay: 1,
+			statement: "inbox_subscriber.back_off_expired_leases", row: failedRetry, delay: 1,
 			want: result{state: "accepted", failures: 2, delayed: true},
 		},
 	}
@@ -643,12 +643,12 @@ func TestA1_A2_DuplicatesMatchOnlyTheirConsumerAndTenant(t *testing.T) {
 }
 
 func (c duplicateCase) checkLookups(tx transaction) {
-	single := tx.run("inbox.find_inbox_row", args{"consumer": "c", "id": c.id, "tenant": c.tenant, "key": c.key})
+	single := tx.run("inbox_dedup.find_inbox_row", args{"consumer": "c", "id": c.id, "tenant": c.tenant, "key": c.key})
 	require.Equal(tx.t, c.original, stateAndID(single))
 
 	// The batch's result starts with the position n, and has empty columns if no record matches.
 	messages := fmt.Sprintf(`[{"n":0,"id":%q,"tenant":%q,"key":%q}]`, c.id, c.tenant, c.key)
-	batch := tx.run("batch.find_inbox_rows", args{"consumer": "c", "messages": messages})
+	batch := tx.run("inbox_dedup.find_inbox_rows", args{"consumer": "c", "messages": messages})
 	require.Equal(tx.t, c.original, stateAndID([]string{strings.TrimLeft(strings.Join(batch, ""), "0:")}))
 }
 

@@ -93,8 +93,8 @@ func onEachDatabase(t *testing.T, test func(*testing.T, *sql.DB, dialect.Dialect
 	}
 }
 
-// withBacklogSQL returns a copy of d with another backlog.sql.
-func withBacklogSQL(t *testing.T, d dialect.Dialect, text string) dialect.Dialect {
+// withInvalidShortcuts returns a copy of d in which the statements count_queues and has_due_keyed_row fail.
+func withInvalidShortcuts(t *testing.T, d dialect.Dialect) dialect.Dialect {
 	names, err := fs.Glob(d.SQL, "*.sql")
 	require.NoError(t, err)
 
@@ -105,7 +105,13 @@ func withBacklogSQL(t *testing.T, d dialect.Dialect, text string) dialect.Dialec
 		files[name] = &fstest.MapFile{Data: data}
 	}
 
-	files["backlog.sql"].Data = []byte(text)
+	for file, name := range map[string]string{"inbox_counts.sql": "count_queues", "inbox_wakeup.sql": "has_due_keyed_row"} {
+		heading := "-- name: " + name + "\n"
+		text := string(files[file].Data)
+		require.Contains(t, text, heading)
+		files[file].Data = []byte(strings.Replace(text, heading, heading+"SELECT invalid;\n-- name: unused\n", 1))
+	}
+
 	d.SQL = files
 	return d
 }
@@ -218,7 +224,7 @@ func TestC12_OneStatementCountsAllConsumers(t *testing.T) {
 		check(c, d)
 		require.EqualValues(t, 2, c.statements.Load(), "one for StoredByConsumer, and one for the gauges")
 
-		check(c, withBacklogSQL(t, d, "-- name: count_queues\nSELECT invalid;\n-- name: has_due_keyed_row\nSELECT invalid;\n"))
+		check(c, withInvalidShortcuts(t, d))
 
 		c.limit = 4
 		got, err := inboxstore.New(uow.New(c, d)).StoredByConsumer(t.Context(), names...)

@@ -252,7 +252,7 @@ func checkPoll(t *testing.T, db *sql.DB, d dialect.Dialect) {
 		add(rowformat.RetryQueue("retrying"+key), key != "", 0, scheduled("1", key))
 	}
 
-	statements, err := d.Load("poll.sql")
+	statements, err := d.Load("inbox_subscriber.sql")
 	require.NoError(t, err)
 	list, err := json.Marshal(names)
 	require.NoError(t, err)

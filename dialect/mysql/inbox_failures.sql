@@ -1,0 +1,40 @@
+-- Statements of package failures, which counts failed deliveries, for MySQL and MariaDB.
+-- The contracts are in ../postgres/inbox_failures.sql.
+
+-- name: increment_failure_count
+INSERT INTO inbox_failures (consumer, message_id, topic, attempts, last_error, must_run)
+VALUES ($1, $2, $3, GREATEST(1, $5), $4, $6)
+ON DUPLICATE KEY UPDATE topic = $3, attempts = attempts + $5, last_error = $4, last_failed_at = {now}, must_run = must_run OR $6;
+SELECT attempts FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
+
+-- name: decrement_failure_count
+UPDATE inbox_failures SET attempts = attempts - 1 WHERE consumer = $1 AND message_id = $2 AND attempts > 1;
+
+-- name: delete_failure_count_of_one
+DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2 AND attempts = 1;
+
+-- name: read_failure_count
+SELECT attempts FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
+
+-- name: read_had_success
+SELECT had_success FROM inbox_failures WHERE consumer = $1 AND message_id = $2 FOR UPDATE;
+
+-- name: delete_failure_count
+DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
+
+-- name: read_failing_duration
+SELECT {now} - first_failed_at FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
+
+-- The rows are updated by primary key, which locks no gap at Repeatable Read. If there are 1,000 or more,
+-- they are updated as a range, because their list could exceed max_allowed_packet.
+-- name: extend_grace
+{whole} SELECT {as_messages}, COUNT(*) < 1000 INTO @inbox_held, @inbox_few
+FROM (SELECT consumer, message_id FROM inbox_failures FORCE INDEX (PRIMARY) WHERE consumer = $1 LIMIT 1000) AS failed;
+UPDATE {found @inbox_held} STRAIGHT_JOIN inbox_failures AS f {of_found f} SET {extended} WHERE @inbox_few;
+UPDATE inbox_failures AS f SET {extended} WHERE f.consumer = IF(@inbox_few, NULL, $1);
+
+-- part: extended
+f.first_failed_at = LEAST({now}, f.first_failed_at + {now} - $2)
+
+-- name: lock_leased
+SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE SKIP LOCKED;

@@ -1,0 +1,5 @@
+-- The statement with which package inboxtx limits the lock waits of an operator's transaction, for MySQL
+-- and MariaDB.
+-- The contracts are in ../postgres/inboxtx.sql.
+--
+-- This database needs no statement here.

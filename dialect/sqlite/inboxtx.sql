@@ -1,0 +1,4 @@
+-- The statement with which package inboxtx limits the lock waits of an operator's transaction, for SQLite.
+-- The contracts are in ../postgres/inboxtx.sql.
+--
+-- This database needs no statement here.
