@@ -17,5 +17,5 @@ package dialect
 //   - dialect.go defines Dialect, and builtin.go the three built-in ones.
 //   - queries.go parses a SQL file, table_names.go substitutes the table names, and steps.go splits
 //     MySQL's statements.
-//   - load.go checks that a custom dialect is complete.
+//   - load.go checks that a custom dialect is complete, and renamed.go that it has no former names.
 //   - class.go and class_mysql.go classify errors.

@@ -13,7 +13,7 @@ import (
 // the one that it was copied from.
 
 // Load is like [Dialect.Queries], but fails unless the dialect is complete: it must have all statements of one of the
-// built-in dialects. The error names the missing ones.
+// built-in dialects. The error names the missing ones. It also fails if a statement has its former file or name.
 func (d Dialect) Load(file string) (Queries, error) {
 	if err := d.checkComplete(); err != nil {
 		return nil, err
@@ -41,6 +41,10 @@ func (d Dialect) Unknown() (unknown []string) {
 func (d Dialect) checkComplete() error {
 	if slices.Contains(embeddedSQL, d.SQL) {
 		return nil
+	}
+
+	if err := d.checkFormerFiles(); err != nil {
+		return err
 	}
 
 	statements, err := d.statementNames()

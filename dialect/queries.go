@@ -165,6 +165,10 @@ func (d Dialect) readFile(file string, parts map[string]string) (Queries, error)
 
 		name, body, _ := strings.Cut(texts[0], "\n")
 		name = strings.TrimSpace(name)
+		if err := d.checkNotRenamed(file, name); err != nil {
+			return nil, err
+		}
+
 		body = cleanSQL(body)
 		if _, twice := queries[name]; twice || body == "" {
 			return nil, fmt.Errorf("dialect %s: %s: statement %q is empty or defined twice", d.Name, file, name)
