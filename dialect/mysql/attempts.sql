@@ -1,5 +1,5 @@
--- Statements for the errors of each message's last attempts, for MySQL and MariaDB. The PostgreSQL
--- file documents their arguments and results.
+-- Statements for the errors of each message's last attempts, for MySQL and MariaDB.
+-- The contracts are in ../postgres/attempts.sql.
 
 -- Starts an INSERT that waits at most a second for a locked table. On MariaDB, the limit also
 -- applies to row locks.
@@ -21,9 +21,6 @@ ON a.box = $1 AND a.name = UNHEX(g.name) AND a.message_id = UNHEX(g.id) AND a.fa
 -- part: delete_gone
 {whole} SELECT {collect} FROM {gone} {lock a} SKIP LOCKED;
 DELETE a FROM {gone}
-
--- name: lock_leased
-SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE SKIP LOCKED;
 
 -- name: insert_inbox_attempt
 {insert} VALUES ('inbox', $1, $2, {now}, $3, $4, $5);
