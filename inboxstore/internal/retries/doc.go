@@ -8,6 +8,8 @@
 //	GiveUp    retrying, blocked, or running with an expired lease -> dead
 //	Replay    dead -> pending, last in its ordering key
 //
+// A row changes its state in place, because a copy could omit a field.
+//
 // A message that Accept stored stays in its consumer's queue. Its inbox row (the deduplication
 // record) reserves its ID and idempotency key until the message is dead. A message from a broker is
 // stored in the retry queue and has no inbox row. It is deduplicated on delivery, exactly like a

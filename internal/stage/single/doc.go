@@ -12,4 +12,8 @@
 // abandoned.go, deadline.go, foreign.go and timeout.go each keep one kind of error from being misjudged.
 //
 // The other handler modes are built from [Transactions], [InboxRows] and the steps that this package exports.
+//
+// If a handler ends its transaction, the inbox row shows the outcome in a new transaction. If the handler commits and
+// then returns an error, that row stays, so the message counts as processed, and gets a "reused-" dead letter. Deleting
+// the row would let a retry repeat the committed writes.
 package single
