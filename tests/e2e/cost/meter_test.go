@@ -20,8 +20,10 @@ import (
 
 var (
 	heading = regexp.MustCompile(`(?m)^-- name: (\w+)\n`)
-	label   = regexp.MustCompile(`/\* (\w+\.sql \w+) \*/`)
 	number  = regexp.MustCompile(`\b\d+\b`)
+
+	// The dialect quotes the name of the file inbox_failures.sql in a label, because a table has that name too.
+	label = regexp.MustCompile(`/\* \W?(\w+)\W?(\.sql \w+) \*/`)
 )
 
 // labeled returns a copy of d in which each statement starts with a comment "FILE NAME", and the
@@ -157,7 +159,7 @@ func (c *meteredConn) next(statement string) {
 // prepare starts the measurement of a statement and lowers its limits.
 func (c *meteredConn) prepare(query string, args []any) (string, []any) {
 	if m := label.FindStringSubmatch(query); m != nil {
-		c.next(m[1])
+		c.next(m[1] + m[2])
 	} else if strings.HasPrefix(query, "EXPLAIN ") { // optional.Table.Check has no SQL file
 		c.next("privilege check")
 	}
