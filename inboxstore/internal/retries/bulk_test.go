@@ -1,0 +1,234 @@
+package retries_test
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/stretchr/testify/require"
+
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+)
+
+// buryAccepted accepts m, unless it is stored already, and lets its delivery end as dead.
+func (f fixture) buryAccepted(m inboxfixture.Message) {
+	f.t.Helper()
+
+	f.Accept(m)
+	ctx, _ := f.deliver(m)
+	require.NoError(f.t, f.bury(ctx, m, nil))
+}
+
+// expireLeases lets the lease of every stored row expire.
+func (f fixture) expireLeases() {
+	f.exec(`UPDATE inbox_stored SET lease_until = 1 WHERE state = 'leased'`)
+}
+
+func TestB7_ReplayProcessesNothingTwiceAndLosesNothing(t *testing.T) {
+	reused := ident.ReusedID(order.Key())
+
+	for name, test := range map[string]struct {
+		setup func(fixture)
+		want  []string
+	}{
+		"broker's message": {want: []string{"retry a accepted"}, setup: func(f fixture) { f.Bury(order) }},
+		"accepted message": {want: []string{"a accepted"}, setup: func(f fixture) { f.buryAccepted(order) }},
+		"processed since": {want: []string{"a dead"}, setup: func(f fixture) {
+			f.Bury(order)
+			f.Process(order)
+		}},
+		"key processed since": {want: []string{"a dead"}, setup: func(f fixture) {
+			f.Bury(payment)
+			f.Process(resent)
+		}},
+		"accepted message that a handler has leased": {want: []string{"a dead"}, setup: func(f fixture) {
+			f.buryAccepted(order)
+			f.lease(order)
+		}},
+		"broker's message that a handler has leased": {want: []string{"retry a accepted"}, setup: func(f fixture) {
+			f.Bury(order)
+			f.lease(order)
+		}},
+		"two accepted messages with one key": {want: []string{"a accepted", "b dead"}, setup: func(f fixture) {
+			f.buryAccepted(payment)
+			f.buryAccepted(resent)
+		}},
+		"two broker's messages with one key": {want: []string{"retry a accepted", "retry b accepted"}, setup: func(f fixture) {
+			f.Bury(payment)
+			f.Bury(resent)
+		}},
+		"estimated key is processed": {want: []string{"retry a accepted"}, setup: func(f fixture) {
+			require.NoError(f.t, f.bury(f.t.Context(), payment, func(details *delivery.Details) { details.KeyConfirmed = false }))
+			f.Process(resent)
+		}},
+		"only an estimate differs from the processed message": {want: []string{"retry a accepted"}, setup: func(f fixture) {
+			require.NoError(f.t, f.bury(f.t.Context(), payment, func(details *delivery.Details) { details.KeyConfirmed = false }))
+			f.Process(inboxfixture.Message{ID: payment.ID, Payload: payment.Payload, Tenant: "other"})
+		}},
+		"a processed message has the ID": {want: []string{reused + " accepted"}, setup: func(f fixture) {
+			f.Bury(order)
+			f.Process(conflict)
+		}},
+		"a retry has the ID": {want: []string{reused + " accepted", "retry a accepted"}, setup: func(f fixture) {
+			f.Postpone(conflict, time.Hour)
+			require.NoError(f.t, f.bury(f.t.Context(), order, callers["from the application"]))
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			test.setup(f)
+
+			f.replay()
+
+			require.ElementsMatch(t, test.want, f.stored())
+		})
+	}
+}
+
+func TestB7_B18_ReplayRestoresInboxRowsAndResetsTheCount(t *testing.T) {
+	f := newFixture(t)
+	f.acceptFromIntake(order, viaIntake)
+	f.buryAccepted(order)
+	f.Postpone(order, 0)
+
+	f.replay()
+
+	require.Equal(t, []string{"a"}, f.inboxRows(consumer))
+	require.Equal(t, []string{"a"}, f.inboxRows(viaIntake.Consumer))
+	require.Zero(t, f.failureCount(order))
+}
+
+func TestB18_MessageStaysDeadIfItsKeyIsTakenInTheIntake(t *testing.T) {
+	f := newFixture(t)
+	f.acceptFromIntake(order, rowformat.Intake{Consumer: "intake", MessageID: "a", IdempotencyKey: "k"})
+	f.buryAccepted(order)
+	f.exec(`INSERT INTO inbox_messages (consumer, message_id, idempotency_key) VALUES ('intake', 'b', 'k')`)
+
+	f.replay()
+
+	require.Equal(t, []string{"a dead"}, f.stored())
+	require.Empty(t, f.inboxRows(consumer))
+}
+
+func TestB7_DiscardDeletesOnlyDeadMessagesAndTheirSuccesses(t *testing.T) {
+	f := newFixture(t)
+	f.Bury(order)
+	require.NoError(t, f.Protocol.StoreSuccess(t.Context(), order.Key()))
+	f.Postpone(resent, time.Hour)
+
+	f.discard()
+
+	require.Equal(t, []string{"retry b accepted"}, f.stored())
+	require.True(t, f.compensate(order))
+}
+
+func TestB7_GiveUpMarksOnlyWaitingAndAbandonedMessagesAsDead(t *testing.T) {
+	f := newFixture(t)
+	for _, id := range []string{"failed", "expired", "running", "new"} {
+		f.acceptFromIntake(inboxfixture.Message{ID: id}, rowformat.Intake{Consumer: "intake", MessageID: id})
+	}
+	ctx, _ := f.deliver(inboxfixture.Message{ID: "failed"})
+	_, err := f.postpone(ctx, inboxfixture.Message{ID: "failed"}, delivery.Details{})
+	require.NoError(t, err)
+	f.deliver(inboxfixture.Message{ID: "expired"})
+	f.expireLeases()
+	f.deliver(inboxfixture.Message{ID: "running"})
+
+	f.Postpone(inboxfixture.Message{ID: "retry", OrderingKey: "account"}, time.Hour)
+	_, _, err = f.Protocol.Behind(t.Context(), inboxfixture.Message{ID: "blocked", OrderingKey: "account"}.Postponed())
+	require.NoError(t, err)
+
+	f.giveUp()
+
+	require.Equal(t, []string{"failed dead", "expired dead", "running leased", "new accepted", "retry dead", "blocked dead"}, f.stored())
+	require.Equal(t, []string{"failed", "given up after its lease had expired", "failed", msgstate.NeverFailedText},
+		f.column(`SELECT last_error FROM inbox_stored WHERE state = 'dead' ORDER BY seq`))
+	require.Equal(t, []string{"new", "running"}, f.inboxRows(consumer))
+	require.Equal(t, []string{"new", "running"}, f.inboxRows("intake"))
+	require.Empty(t, f.column(`SELECT message_id FROM inbox_failures`))
+}
+
+func TestB7_GiveUpComparesARetryWithOtherDeliveries(t *testing.T) {
+	for name, test := range map[string]struct {
+		other func(fixture)
+		want  []string
+	}{
+		"processed":          {other: func(f fixture) { f.Process(payment) }, want: []string{"retry a accepted"}},
+		"key is processed":   {other: func(f fixture) { f.Process(resent) }, want: []string{"retry a accepted"}},
+		"key is leased":      {other: func(f fixture) { f.lease(resent) }, want: []string{"retry a accepted"}},
+		"retry with its key": {other: func(f fixture) { f.Postpone(resent, time.Hour) }, want: []string{"a dead", "b dead"}},
+		"a processed message has the ID": {
+			other: func(f fixture) { f.Process(conflict) },
+			want:  []string{ident.ReusedID(payment.Key()) + " dead"},
+		},
+		"a dead message has the ID": {
+			other: func(f fixture) {
+				require.NoError(f.t, f.bury(f.t.Context(), conflict, callers["from the application"]))
+			},
+			want: []string{"a dead", ident.ReusedID(conflict.Key()) + " dead"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.Postpone(payment, time.Hour)
+			test.other(f)
+			inboxRows := f.inboxRows(consumer)
+
+			f.giveUp()
+
+			require.Equal(t, test.want, f.stored())
+			require.Equal(t, inboxRows, f.inboxRows(consumer))
+		})
+	}
+}
+
+func TestB7_GiveUpOfAcceptedMessageDeletesItsRedundantRetry(t *testing.T) {
+	f := newFixture(t)
+	f.besideRetry(order)
+	f.deliver(order)
+	f.expireLeases()
+
+	f.giveUp()
+
+	require.Equal(t, []string{"a dead"}, f.stored())
+	require.Empty(t, f.column(`SELECT message_id FROM inbox_messages`))
+	require.Zero(t, f.failureCount(order))
+}
+
+func TestA15_GiveUpRetainsTheSuccessOfAnEarlierRelease(t *testing.T) {
+	f := newFixture(t)
+	f.Postpone(order, time.Hour)
+	f.exec(`UPDATE inbox_failures SET had_success = 1`)
+
+	f.giveUp()
+
+	require.True(t, f.Find(order.ID)[0].Succeeded)
+}
+
+func TestD1_UndecodableRetryBecomesDeadWithItsMetadata(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.Postpone(order, time.Second)
+		f.exec(`UPDATE inbox_stored SET metadata = '[1]'`)
+		f.exec(`UPDATE inbox_failures SET had_success = 1`)
+
+		subscriber, err := inboxstore.NewSubscriber(f.Store, inboxstore.SubscriberConfig{Logger: watermill.NopLogger{}})
+		require.NoError(t, err)
+		defer func() { require.NoError(t, subscriber.Close()) }()
+		_, err = subscriber.Subscribe(t.Context(), consumer)
+		require.NoError(t, err)
+		time.Sleep(5 * time.Second)
+
+		require.Equal(t, []string{"a dead"}, f.stored())
+		require.Equal(t, []string{"[1]"}, f.column(`SELECT metadata FROM inbox_stored`))
+		require.Zero(t, f.failureCount(order))
+		require.Len(t, f.history(order), 2)
+		require.True(t, f.Find(order.ID)[0].Succeeded)
+	})
+}
