@@ -8,7 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/dedupapi"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -20,7 +20,7 @@ type Disabled struct {
 }
 
 // disabledHandle keeps the embedded field unexported.
-type disabledHandle = storeapi.DedupHandle[disabledProtocol]
+type disabledHandle = dedupapi.Handle[disabledProtocol]
 
 // TryBegin returns [inbox.Fresh] for every valid key.
 func (Disabled) TryBegin(_ context.Context, key inbox.Key) (inbox.Outcome, error) {
@@ -33,7 +33,7 @@ func (Disabled) Complete(context.Context, inbox.Key) error { return nil }
 // Abandon always returns true: there is no inbox row, so a redelivery is handled again.
 func (Disabled) Abandon(context.Context, inbox.Key) (bool, error) { return true, nil }
 
-// disabledProtocol is the [storeapi.Dedup] of [Disabled]. It only validates keys.
+// disabledProtocol is the [dedupapi.Protocol] of [Disabled]. It only validates keys.
 type disabledProtocol struct{}
 
 func (disabledProtocol) Seen(_ context.Context, key inbox.Key, _ *delivery.Firsts) (bool, error) {

@@ -20,13 +20,13 @@ type protocol struct{ *Store }
 
 func (s *Store) protocol() protocol { return protocol{s} }
 
-// Unwrapped implements [storeapi.Dedup].
+// Unwrapped implements [dedupapi.Protocol].
 func (s protocol) Unwrapped() any { return s.Store }
 
-// LockWait implements [storeapi.Dedup].
+// LockWait implements [dedupapi.Protocol].
 func (s protocol) LockWait() time.Duration { return s.lockWait }
 
-// Intakes implements [storeapi.Dedup].
+// Intakes implements [dedupapi.Protocol].
 func (s protocol) Intakes() delivery.IntakeStore {
 	if s.Validate() != nil {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 )
 
-// Seen implements [storeapi.Dedup].
+// Seen implements [dedupapi.Protocol].
 func (s protocol) Seen(ctx context.Context, key inbox.Key, firsts *delivery.Firsts) (bool, error) {
 	if err := key.Validate(); err != nil {
 		return false, err
@@ -23,7 +23,7 @@ func (s protocol) Seen(ctx context.Context, key inbox.Key, firsts *delivery.Firs
 	return s.dedup.Seen(ctx, key, firsts)
 }
 
-// TryBeginBatch implements [storeapi.Dedup].
+// TryBeginBatch implements [dedupapi.Protocol].
 func (s protocol) TryBeginBatch(ctx context.Context, keys []inbox.Key, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
 	if err := s.Validate(); err != nil {
 		return nil, err
@@ -31,7 +31,7 @@ func (s protocol) TryBeginBatch(ctx context.Context, keys []inbox.Key, opts deli
 	return s.dedup.TryBeginBatch(ctx, keys, opts)
 }
 
-// TryBeginShared implements [storeapi.Dedup].
+// TryBeginShared implements [dedupapi.Protocol].
 func (s protocol) TryBeginShared(
 	ctx context.Context,
 	keys []inbox.Key,

@@ -9,7 +9,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/dedupapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/batch"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/single"
@@ -63,7 +63,7 @@ var ErrBatchOutput = batch.ErrOutput
 // interface.
 type BatchStore interface {
 	InboxStore
-	storeapi.SealedDedup
+	dedupapi.Sealed
 }
 
 // BatchConfig configures [Batch].

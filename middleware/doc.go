@@ -46,7 +46,7 @@
 //   - [Outbox] inserts the messages that the handler returns into the outbox.
 //   - [Retry] retries a failed handler in the process.
 //   - [Attempts] counts failed deliveries, applies a backoff schedule and stores dead letters in
-//     the inbox.
+//     the inbox. [DeadLetter] publishes failed messages to a dead-letter topic instead.
 //
 // Each of the following replaces UnitOfWork, Inbox and Outbox:
 //
@@ -55,9 +55,8 @@
 //   - [Leased] runs a handler outside any transaction, for example to call a remote service.
 //
 // [Chain] does not support these three. Use a separate router, and wrap the handler function. Add
-// the other middlewares that you need in this order, outermost first: [Attempts], [Interrupted],
-// [Retry], Watermill's Recoverer, and then your own. For a dead-letter topic, add Watermill's
-// PoisonQueueWithFilter with [ShouldDeadLetter] after Attempts.
+// the other middlewares that you need in this order, outermost first: [Attempts], [DeadLetter],
+// [Interrupted], [Retry], Watermill's Recoverer, and then your own.
 //
 // On such a router, msg.Ack takes effect before the commit, and an error reply of package requestreply
 // does not roll back the handler's writes. The reply is published. So are the handler's other messages,

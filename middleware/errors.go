@@ -18,6 +18,12 @@ func Permanent(err error) error {
 	return failure.Permanent(err)
 }
 
+// IsPermanent reports whether err, or an error that it wraps, was marked by [Permanent] or
+// backoff.Permanent.
+func IsPermanent(err error) bool {
+	return failure.IsPermanent(err)
+}
+
 // RetryIn returns err with the request to retry its message after d, instead of after the usual backoff.
 //
 // The result has the same text as err and matches it in [errors.Is]. RetryIn returns nil if err is nil, and err itself
@@ -74,8 +80,7 @@ func ShouldRetry(params middleware.RetryParams) bool {
 //
 // A poison queue sees only the error. Set the ShouldRetry field of Watermill's Retry to [ShouldRetry],
 // so that Retry does not replace a database outage with a timeout. A circuit breaker's rejections
-// reach a poison queue outside the breaker even during an outage. [ChainConfig.DeadLetterTopic] has
-// neither limit.
+// reach a poison queue outside the breaker even during an outage. [DeadLetter] has neither limit.
 func ShouldDeadLetter(err error) bool {
 	return failure.ShouldDeadLetter(err)
 }
@@ -88,7 +93,7 @@ func ShouldDeadLetter(err error) bool {
 //   - with package router, a handler that exceeds its subscriber's ack deadline, unless a consumer pause
 //     or a nacked delivery has used part of that deadline
 //
-// Place Interrupted inside [Attempts] and outside the retry middleware, which returns a bare
+// Place Interrupted inside [DeadLetter] and outside the retry middleware, which returns a bare
 // context.Canceled if the context is canceled during its backoff.
 //
 // Interrupted also nacks the message if the handler calls runtime.Goexit, because Watermill would

@@ -38,7 +38,6 @@ var dispensablePaths = []string{
 // from the publishing handler.
 var publicPackages = []string{
 	ModulePath + "/inboxstore",
-	ModulePath + "/middleware",
 	ModulePath + "/outboxstore",
 	ModulePath + "/router",
 	ModulePath + "/uow",

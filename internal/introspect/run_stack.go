@@ -11,8 +11,7 @@ import (
 // This file finds the code that a run of a handler has passed on its way to the current call. A wrapper around the
 // handler's function is an opaque closure, so only the call stack shows it.
 //
-// The code is identified by its source files. The closure of an inlined function is named after the caller, but keeps
-// its file.
+// The code is identified by its source files.
 
 // SourceFile returns the file that declares the function fn, or "" if fn is nil. For a method, pass a method expression,
 // because a method value has no position.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/dedupapi"
 )
 
 // These digests are extreme, so that a driver or statement that rounds them makes two of them equal.
@@ -75,7 +75,7 @@ func (b *inboxBench) beginAndJudge(t *testing.T, key inbox.Key) (verdict string)
 // beginBatchAndJudge commits the deliveries as one batch, and returns the store's verdicts.
 func (b *inboxBench) beginBatchAndJudge(t *testing.T, keys ...inbox.Key) (verdicts []string) {
 	t.Helper()
-	protocol, _ := storeapi.FindDedup(b.store)
+	protocol, _ := dedupapi.Find(b.store)
 
 	require.NoError(t, b.work.Do(t.Context(), func(ctx context.Context) error {
 		firsts := new(delivery.Firsts)
@@ -100,7 +100,7 @@ func (b *inboxBench) beginBatchAndJudge(t *testing.T, keys ...inbox.Key) (verdic
 }
 
 func knownIDIsADuplicateOrAConflict(t *testing.T, b *inboxBench) {
-	protocol, _ := storeapi.FindDedup(b.store)
+	protocol, _ := dedupapi.Find(b.store)
 
 	story := func(consumer string) (keys []inbox.Key, want []string) {
 		for _, step := range knownIDStory {

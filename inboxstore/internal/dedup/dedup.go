@@ -265,7 +265,7 @@ func (s *Table) IsUnprocessed(ctx context.Context, key inbox.Key) (bool, error) 
 	return row.State != Processed || record.Conflicts(row.Key, key), nil
 }
 
-// Seen implements storeapi.Dedup.Seen.
+// Seen implements dedupapi.Protocol.Seen.
 func (s *Table) Seen(ctx context.Context, key inbox.Key, firsts *delivery.Firsts) (bool, error) {
 	row, err := s.peekRow(ctx, key)
 	if s.db.Work().Class(err) == dialect.Retryable { // the statement was prepared before a migration or a failover

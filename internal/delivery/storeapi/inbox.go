@@ -2,74 +2,20 @@ package storeapi
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/dedupapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/introspect"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/pauses"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/purge"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
-
-// Dedup is the part of the inbox's protocol that inboxstore.Disabled has too. An operation that takes a
-// [delivery.Firsts], which may be nil, adds the original of each duplicate to it.
-type Dedup interface {
-	// Seen reports whether the consumer has already processed or accepted a message. It is a fast path for deliveries
-	// that are likely to be duplicates: it uses no transaction and waits for no lock, so it needs one round trip where
-	// TryBegin needs three.
-	//
-	// True means that the delivery can be skipped. False is inconclusive, because the message may be running, dead or
-	// new; call TryBegin to decide. Seen always returns false if the driver does not implement uow.Looker.
-	Seen(ctx context.Context, key inbox.Key, firsts *delivery.Firsts) (bool, error)
-
-	// TryBeginBatch is like TryBegin for up to inboxstore.MaxBatch messages of one consumer. It returns one outcome per
-	// key, in the same order.
-	//
-	// If two keys identify the same new message, the first is [inbox.Fresh] and the second is [inbox.Duplicate]. The
-	// second outcome is valid only if the transaction commits.
-	//
-	// If another delivery locks one of the rows for longer than LockWait, the error has the class dialect.LockTimeout
-	// and does not identify the message. Call TryBegin for each message separately in that case.
-	//
-	// A batch of new messages from a broker costs one SQL statement. Duplicates add one statement in total, and so do
-	// accepted messages. Each delayed retry of a message from a broker adds one statement.
-	TryBeginBatch(ctx context.Context, keys []inbox.Key, opts delivery.BeginOptions) ([]inbox.Outcome, error)
-
-	// TryBeginShared is like TryBeginBatch for a shared transaction, in which the handlers of the messages run one
-	// after another.
-	//
-	// All inbox rows are inserted before the first handler runs. If a handler committed the transaction, the remaining
-	// messages would wrongly count as processed. To prevent this, any commit fails and rolls the transaction back until
-	// the returned end function is called. Call end after the last handler, before committing.
-	//
-	// If the store cannot block commits in this way, TryBeginShared writes nothing and returns
-	// [errors.ErrUnsupported].
-	TryBeginShared(
-		ctx context.Context,
-		keys []inbox.Key,
-		firsts *delivery.Firsts,
-	) (outcomes []inbox.Outcome, end func(context.Context) error, err error)
-
-	// LockWait returns how long TryBegin waits for another delivery of the same message.
-	LockWait() time.Duration
-
-	// UnitOfWork returns the store's unit of work. It is nil for inboxstore.Disabled, which writes no inbox rows.
-	UnitOfWork() *uow.UnitOfWork
-
-	// Intakes returns the operations that only throttle.Intake calls. It is nil for inboxstore.Disabled and for an invalid store.
-	Intakes() delivery.IntakeStore
-
-	// Unwrapped returns the store itself, without the application's wrappers.
-	Unwrapped() any
-}
 
 // Inbox is the protocol between the library and an inbox store. Its operations return an error if the store is invalid.
 type Inbox interface {
-	Dedup
+	dedupapi.Protocol
 	Leases
 	Failures
 	Lookups
@@ -240,84 +186,31 @@ type Renames interface {
 	SeenFormerly(ctx context.Context, key inbox.Key, former string, firsts *delivery.Firsts) (bool, error)
 }
 
-// SealedDedup seals a public interface that needs only [Dedup].
-type SealedDedup interface{ dedup() Dedup }
-
 // SealedInbox seals a public interface that needs the whole [Inbox] protocol.
 type SealedInbox interface {
-	SealedDedup
+	dedupapi.Sealed
 	inbox() Inbox
 }
 
 // InboxHandle implements [SealedInbox] for the store that embeds it.
-type InboxHandle struct{ protocol Inbox }
+type InboxHandle struct {
+	dedupHandle
+	protocol Inbox
+}
+
+// dedupHandle keeps the embedded field unexported.
+type dedupHandle = dedupapi.Handle[dedupapi.Protocol]
 
 // NewInboxHandle returns the handle for protocol.
-func NewInboxHandle(protocol Inbox) InboxHandle { return InboxHandle{protocol: protocol} }
+func NewInboxHandle(protocol Inbox) InboxHandle {
+	return InboxHandle{dedupHandle: dedupapi.NewHandle(protocol), protocol: protocol}
+}
 
 func (h InboxHandle) inbox() Inbox { return h.protocol }
-func (h InboxHandle) dedup() Dedup { return h.protocol }
-
-// DedupHandle implements [SealedDedup] for a store that has no constructor. Its protocol is the zero T.
-type DedupHandle[T Dedup] struct{ protocol T }
-
-func (h DedupHandle[T]) dedup() Dedup { return h.protocol }
-
-// noInbox is the panic for a nil or zero store. The router and Chain return an error before they get here.
-const noInbox = "the inbox store is nil; pass inboxstore.New(work)"
 
 // InboxOf returns the protocol of store, or of the store that it embeds. It panics if that is nil or a zero value, or
-// if [ValidateWrapper] fails.
+// if [dedupapi.ValidateWrapper] fails.
 func InboxOf(store SealedInbox) Inbox {
-	DedupOf(store) // for its panics
+	dedupapi.Of(store) // for its panics
 	return store.inbox()
-}
-
-// DedupOf is like [InboxOf] for the [Dedup] operations.
-func DedupOf(store SealedDedup) Dedup {
-	protocol, ok := FindDedup(store)
-	if !ok {
-		panic(noInbox)
-	}
-	if err := ValidateWrapper(store); err != nil {
-		panic(err)
-	}
-	return protocol
-}
-
-// ValidateWrapper returns an error if store has a method that looks like an override of the protocol, but would be
-// bypassed. Such a method still compiles if it does not call the store, and if its signature has only public types.
-func ValidateWrapper(store SealedDedup) error {
-	var method string
-	switch store.(type) {
-	case interface {
-		Bury(context.Context, inbox.Dead) error
-	}:
-		method = "Bury"
-	case interface {
-		TryBeginBatch(context.Context, []inbox.Key) ([]inbox.Outcome, error)
-	}:
-		method = "TryBeginBatch"
-	case interface {
-		Seen(context.Context, inbox.Key) (bool, error)
-	}:
-		method = "Seen"
-	default:
-		return nil
-	}
-
-	return fmt.Errorf("the inbox store %T has the method %s, which the library never calls; "+
-		"remove or rename it, and see docs/behavior/middlewares-and-wrappers.md#store-wrappers", store, method)
-}
-
-// FindDedup is like [DedupOf] for a middleware.InboxStore, which an application can implement. It returns false if
-// store has no protocol.
-func FindDedup(store any) (Dedup, bool) {
-	sealed, ok := store.(SealedDedup)
-	if !ok || introspect.IsNil(store) {
-		return nil, false
-	}
-
-	protocol := sealed.dedup()
-	return protocol, protocol != nil
 }

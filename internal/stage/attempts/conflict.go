@@ -113,7 +113,7 @@ func (j *job) findOriginalByID(ctx context.Context, r identity.Record) (first de
 	return withID, found
 }
 
-// inboxkey.ReportDuplicate acts on first, which a lookup of this stage has found for key. It returns nil unless that is a
+// reportDuplicate acts on first, which a lookup of this stage has found for key. It returns nil unless that is a
 // conflict whose message must be kept.
 func (j *job) reportDuplicate(key inbox.Key, first delivery.First) error {
 	firsts := new(delivery.Firsts)

@@ -14,8 +14,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/dedupapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/single"
@@ -30,7 +30,7 @@ type Func func(ctx context.Context, messages []*message.Message) ([]*message.Mes
 // Store is an inbox store that can insert several rows in one call. It mirrors middleware.BatchStore.
 type Store interface {
 	inboxkey.Store
-	storeapi.SealedDedup
+	dedupapi.Sealed
 }
 
 // Config mirrors middleware.BatchConfig, which documents the fields.
@@ -104,7 +104,7 @@ func New[E Errors](work *uow.UnitOfWork, store Store, cfg Config, fn Func) messa
 		alone = single.Outbox(cfg.Outbox)(alone)
 	}
 	if store != nil {
-		b.dedup = storeapi.DedupOf(store)
+		b.dedup = dedupapi.Of(store)
 		alone = single.Inbox(store, cfg.Inbox)(alone)
 	}
 
@@ -128,7 +128,7 @@ func setDefaults(keys *inboxkey.Config, tx *single.TxConfig) {
 // one additional goroutine, the leader, runs the batches.
 type batcher[E Errors] struct {
 	work        *uow.UnitOfWork
-	dedup       storeapi.Dedup // nil if messages are not deduplicated
+	dedup       dedupapi.Protocol // nil if messages are not deduplicated
 	cfg         Config
 	fn          Func
 	tx          *single.Transactions // runs the separate transactions, and learns from batches how long the handler takes

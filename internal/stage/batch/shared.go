@@ -14,7 +14,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/dedupapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/single"
@@ -72,7 +72,7 @@ func Shared(work *uow.UnitOfWork, store Store, cfg SharedConfig) message.Handler
 		alone := single.Inbox(store, cfg.Inbox)(withOutbox)
 
 		// Only inbox rows show which messages of a shared transaction were committed, and inboxstore.Disabled writes none.
-		protocol := storeapi.DedupOf(store)
+		protocol := dedupapi.Of(store)
 		isDisabled := protocol.UnitOfWork() == nil
 		if isDisabled || cfg.MaxMessages == 1 {
 			return tx.Wrap(alone)
@@ -100,7 +100,7 @@ func Shared(work *uow.UnitOfWork, store Store, cfg SharedConfig) message.Handler
 type sharedStage struct {
 	work         *uow.UnitOfWork
 	store        Store
-	dedup        storeapi.Dedup
+	dedup        dedupapi.Protocol
 	isWrapped    bool // store is an application's wrapper, which may override TryBegin
 	cfg          SharedConfig
 	next         message.HandlerFunc  // the handler

@@ -291,7 +291,7 @@ func (t *sharedTx) handleAll(ctx context.Context) error {
 
 // insertRows inserts the inbox rows of all messages if the store supports that. Otherwise it sets
 // t.insertsRowsSingly, so that each row is inserted just before its handler runs. The caller must call
-// allowCommit before the commit; see [storeapi.Dedup.TryBeginShared].
+// allowCommit before the commit; see [dedupapi.Protocol.TryBeginShared].
 func (t *sharedTx) insertRows(ctx context.Context) (allowCommit func(context.Context) error, err error) {
 	t.outcomes = make([]inbox.Outcome, len(t.members))
 

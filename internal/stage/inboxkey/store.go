@@ -5,7 +5,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/dedupapi"
 )
 
 // Store mirrors middleware.InboxStore, which documents the methods.
@@ -21,7 +21,7 @@ type Store interface {
 // store then rejects another key. An application's own store has no such operations, and may change keys.
 func TryBegin(ctx context.Context, store Store, key *inbox.Key) (inbox.Outcome, *delivery.Firsts, error) {
 	var fixedKey *inbox.Key
-	if _, hasProtocol := store.(storeapi.SealedDedup); hasProtocol {
+	if _, hasProtocol := store.(dedupapi.Sealed); hasProtocol {
 		fixedKey = key
 	}
 

@@ -1,5 +1,5 @@
 // Package single handles one message in one transaction, so that the handler's writes, its inbox row and its outgoing
-// messages commit together. It knows nothing about attempts, leases or batches.
+// messages commit together. It imports none of the packages attempts, leased and batch.
 //
 // A successful delivery passes these stages, outermost first:
 //

@@ -10,7 +10,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/dedupapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/logline"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
@@ -52,7 +52,7 @@ type InboxRows struct {
 func NewInboxRows(store inboxkey.Store, cfg inboxkey.Config, lines SelfCommitLines) *InboxRows {
 	i := &InboxRows{store: store, cfg: cfg, selfCommitLines: lines, Metrics: telemetry.NewInbox(cfg.MeterProvider)}
 
-	if protocol, ok := storeapi.FindDedup(store); ok {
+	if protocol, ok := dedupapi.Find(store); ok {
 		i.lockWait = protocol.LockWait()
 		i.intakes = protocol.Intakes()
 		WithActivity(protocol.UnitOfWork(), i.Metrics)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/dedupapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/observe/telemetry"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/failure"
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/inboxkey"
@@ -15,8 +15,8 @@ import (
 
 // Seen returns the stage that skips a duplicate with one query, where [Inbox] needs a transaction. It checks only
 // messages for which redelivered returns true. If the lookup fails or finds nothing, the message continues.
-func Seen(store storeapi.SealedDedup, cfg inboxkey.Config, redelivered func(*message.Message) bool) message.HandlerMiddleware {
-	protocol := storeapi.DedupOf(store)
+func Seen(store dedupapi.Sealed, cfg inboxkey.Config, redelivered func(*message.Message) bool) message.HandlerMiddleware {
+	protocol := dedupapi.Of(store)
 	cfg.SetDefaults()
 	metrics := telemetry.NewInbox(cfg.MeterProvider)
 	return func(next message.HandlerFunc) message.HandlerFunc {

@@ -26,17 +26,17 @@ func BrokerDetails() delivery.Details {
 	return delivery.Details{Origin: rowformat.Origin{Broker: true, KeyConfirmed: true}, NoHook: true}
 }
 
-// Seen calls [storeapi.Dedup.Seen].
+// Seen calls [dedupapi.Protocol.Seen].
 func (c Calls) Seen(ctx context.Context, key inbox.Key) (bool, error) {
 	return c.Inbox.Seen(ctx, key, nil)
 }
 
-// TryBeginBatch calls [storeapi.Dedup.TryBeginBatch].
+// TryBeginBatch calls [dedupapi.Protocol.TryBeginBatch].
 func (c Calls) TryBeginBatch(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, error) {
 	return c.Inbox.TryBeginBatch(ctx, keys, delivery.BeginOptions{})
 }
 
-// TryBeginShared calls [storeapi.Dedup.TryBeginShared].
+// TryBeginShared calls [dedupapi.Protocol.TryBeginShared].
 func (c Calls) TryBeginShared(ctx context.Context, keys []inbox.Key) ([]inbox.Outcome, func(context.Context) error, error) {
 	return c.Inbox.TryBeginShared(ctx, keys, nil)
 }
@@ -99,11 +99,12 @@ type Store interface {
 //
 //	faulty := inboxtest.WithProtocol(store, failingBury{storeapi.InboxOf(store)})
 func WithProtocol(store Store, protocol storeapi.Inbox) Store {
-	// The store is one level deeper than the handle, whose methods therefore hide those of the store's own handle.
-	type nested struct{ Store }
+	// The store is deeper than the handle and the handle within that, whose methods therefore hide the store's.
+	type inner struct{ Store }
+	type nested struct{ inner }
 
 	return struct {
 		nested
 		storeapi.InboxHandle
-	}{nested: nested{store}, InboxHandle: storeapi.NewInboxHandle(protocol)}
+	}{nested: nested{inner{store}}, InboxHandle: storeapi.NewInboxHandle(protocol)}
 }
