@@ -222,10 +222,10 @@ func TestD4_UnitsOfWorkThatWereNotMade(t *testing.T) {
 // D4: an unknown statement name in a dialect causes a startup warning, not an error.
 func TestD4_MistypedStatementIsWarnedOf(t *testing.T) {
 	d := dialect.SQLite
-	d.SQL = fstest.MapFS{"inbox_dedup.sql": {Data: []byte("-- name: mark_procesed\nSELECT 1")}}
+	d.SQL = fstest.MapFS{"inbox_dedup.sql": {Data: []byte("-- name: mark_prcssd\nSELECT 1")}}
 	warnings, err := backend.Of(uow.New(uow.SQLX(open(t)), d)).Warnings(t.Context())
 	require.NoError(t, err)
 	require.Len(t, warnings, 1)
-	require.Contains(t, warnings[0].Cause, "inbox_dedup.sql: mark_procesed")
+	require.Contains(t, warnings[0].Cause, "inbox_dedup.sql: mark_prcssd")
 	require.Contains(t, warnings[0].Remedy, "correct the name")
 }
