@@ -165,7 +165,7 @@ func TestF3_CancelDoesNotWaitForAFencedMessage(t *testing.T) {
 
 			l := f.claimUnstarted(fence)
 			args := []any{l.Seq, l.Receipt}
-			if fence == "fence" {
+			if fence == "mark_processed" {
 				args = []any{fmt.Sprintf(`[{"seq": %d, "lease_token": %q}]`, l.Seq, l.Receipt)}
 			}
 
