@@ -68,6 +68,7 @@ func TestB4_ClaimAppliesOnlyToItsOwnMessage(t *testing.T) {
 	require.Nil(t, rowclaim.OfMessage(delivered, inbox.Key{Consumer: "billing", MessageID: "b"}))
 	require.Nil(t, rowclaim.OfMessage(delivered, inbox.Key{Consumer: "shipping", MessageID: "a"}))
 	require.Nil(t, rowclaim.OfMessage(fromBroker, key))
+	require.Nil(t, rowclaim.OfMessage(t.Context(), key))
 	require.Nil(t, rowclaim.OfDelivery(fromBroker))
 	require.Nil(t, rowclaim.OfDelivery(t.Context()))
 }
