@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -14,8 +15,13 @@ import (
 
 // fromBroker returns a broker's message with the ID "a" and a final key, after the given changes.
 func fromBroker(changes ...func(*Record)) *Record {
-	p := delivery.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: "a"}, UUID: "a", Payload: []byte("order")}
-	r := New(p, Options{Details: delivery.Details{Origin: rowformat.Origin{Broker: true, KeyConfirmed: true}}})
+	r := &Record{
+		Queue:   rowformat.RetryQueue("billing"),
+		State:   Pending,
+		Key:     inbox.Key{Consumer: "billing", MessageID: "a"},
+		Message: message.NewMessage("a", []byte("order")),
+		Origin:  rowformat.Origin{Broker: true, KeyConfirmed: true},
+	}
 	for _, change := range changes {
 		change(r)
 	}
@@ -111,7 +117,8 @@ func TestB6_B11_CopyIsAckedOnlyIfItsRowCannotBeDropped(t *testing.T) {
 }
 
 func TestB6_CopyOfADueRetryCountsIfItsHandlerReceivesNoRetries(t *testing.T) {
-	r := New(delivery.Postponed{Key: fromBroker().Key, Payload: []byte("order")}, Options{Details: delivery.Details{SkipsStored: true}})
+	r := fromBroker()
+	r.callerSkipsRetryQueue = true
 	notDue := func(r *Record) { r.dueAt = time.Now().Add(time.Hour) }
 
 	require.NoError(t, r.RequireCountable(fromBroker(failed)))

@@ -80,6 +80,14 @@ func (f fixture) seqs() (seqs []int64) {
 	return seqs
 }
 
+// replay replays every dead row by its number.
+func (f fixture) replay() {
+	f.t.Helper()
+
+	_, err := f.Store.ReplayDead(f.t.Context(), f.seqs()...)
+	require.NoError(f.t, err)
+}
+
 // giveUp gives up every stored row that allows it.
 func (f fixture) giveUp() {
 	f.t.Helper()
@@ -107,6 +115,9 @@ func (f fixture) fail(ctx context.Context, m inboxfixture.Message, details deliv
 func failureOf(m inboxfixture.Message) delivery.Failure {
 	return delivery.Failure{Consumer: consumer, MessageID: m.ID, Topic: inboxfixture.Topic, Error: "failed"}
 }
+
+// anHour is a constant backoff.
+func anHour(int) time.Duration { return time.Hour }
 
 // deliver leases the stored row of m as a subscriber does, also if another delivery has leased it. It prefers the main
 // queue, and returns the context and the claim of the delivery. The key of the delivery is claim.Stored.Key.

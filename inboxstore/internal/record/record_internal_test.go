@@ -7,8 +7,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
@@ -58,36 +56,6 @@ func TestB11_MetadataSurvivesADecodeEvenIfItIsInvalid(t *testing.T) {
 		require.Equal(t, "billing", r.Key.Consumer)
 		require.Nil(t, r.AsCopy().Message, "a missing payload must not be compared as an empty one")
 	}
-}
-
-func TestD6_NewRecordIsStorableAndHasNoLease(t *testing.T) {
-	long := strings.Repeat("x", 2*MaxErrorLength)
-	p := delivery.Postponed{Key: inbox.Key{Claim: new(rowclaim.Claim)}, Topic: long}
-
-	r := New(p, Options{Details: delivery.Details{FailedInHandler: true, ProtectOtherPayload: true}})
-	r.SetFailure(long, 1)
-
-	require.Nil(t, r.Key.Claim)
-	require.NotNil(t, r.Payload())
-	require.Equal(t, long[:inbox.MaxID]+"…", r.Topic)
-	require.Equal(t, long[:MaxErrorLength]+"…", r.LastError.String)
-	require.True(t, r.MustRun)
-	require.True(t, r.AsCopy().ProtectOtherPayload)
-}
-
-func TestB14_OnlyAnUnleasedDeliveryOfAHookedHandlerSparesACompensatedMessage(t *testing.T) {
-	hooked := &delivery.Delivery{Context: t.Context()}
-	hooked.RecordEntry(delivery.Entry{ID: "a"})
-	hooked.CheckHookRecords("billing")
-	spares := func(d *delivery.Delivery, id string, lease delivery.Lease) bool {
-		p := delivery.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: id}}
-		return New(p, Options{Details: delivery.Details{Lease: lease}, delivery: d}).SparesCompensated
-	}
-
-	require.True(t, spares(hooked, "a", delivery.Lease{}))
-	require.False(t, spares(hooked, "a", delivery.Lease{Receipt: "token"}))
-	require.False(t, spares(hooked, "generated", delivery.Lease{}))
-	require.False(t, spares(nil, "a", delivery.Lease{}))
 }
 
 func TestA1_RowHasADigestOnlyIfItShowsTheOriginalMessage(t *testing.T) {

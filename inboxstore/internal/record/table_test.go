@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/ThreeDotsLabs/watermill/message"
@@ -75,16 +76,20 @@ func TestB11_LookupFindsARetryOrElseADeadRow(t *testing.T) {
 	}
 }
 
-func TestB6_RetryIsReadWithItsDueTime(t *testing.T) {
-	f := newFixture(t)
-	f.Postpone(order, time.Hour)
-	details := inboxtest.BrokerDetails()
-	details.BrokerMessage = new(order.Postponed())
-	details.SkipsStored = true
+func TestB6_HandlerWithoutRetriesCountsOnlyTheCopyOfADueRetry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.Postpone(order, time.Hour)
+		details := inboxtest.BrokerDetails()
+		details.BrokerMessage = new(order.Postponed())
+		details.SkipsStored = true
 
-	_, err := f.Protocol.Inbox.Fail(t.Context(), failureOf(order), details)
+		_, err := f.Protocol.Inbox.Fail(t.Context(), failureOf(order), details)
+		require.ErrorIs(t, err, delivery.ErrAlreadyStored)
 
-	require.ErrorIs(t, err, delivery.ErrAlreadyStored)
+		time.Sleep(time.Hour)
+		require.Equal(t, 2, f.fail(t.Context(), order, details))
+	})
 }
 
 func TestB4_RowIsLockedOnlyWithItsCurrentLease(t *testing.T) {
@@ -217,4 +222,13 @@ func TestB7_F1_HandlersFailureMakesARowRunAndLeaveItsBacklog(t *testing.T) {
 	f.fail(ctx, m, delivery.Details{FailedInHandler: true})
 
 	require.Equal(t, []string{"a"}, f.column(`SELECT message_id FROM inbox_stored WHERE must_run AND ordering_key IS NULL`))
+}
+
+func TestB7_LockedPageKnowsTheOriginOfItsRows(t *testing.T) {
+	f := newFixture(t)
+	f.Bury(order)
+
+	f.replay()
+
+	require.Equal(t, []string{"retry a accepted"}, f.stored())
 }
