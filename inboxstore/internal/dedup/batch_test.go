@@ -46,6 +46,12 @@ func TestA1_A2_RepeatInBatchHasTheResultOfALaterDelivery(t *testing.T) {
 			processed: order, earlier: conflict, repeat: conflict,
 			want: inbox.Duplicate, first: delivery.First{MessageID: "a", Conflict: true},
 		},
+		"other content with the key of a conflict": {
+			processed: order,
+			earlier:   inboxfixture.Message{ID: "a", Payload: "refund", IdempotencyKey: "k"},
+			repeat:    inboxfixture.Message{ID: "a", Payload: order.Payload, IdempotencyKey: "k"},
+			want:      inbox.Duplicate, first: delivery.First{MessageID: "a"},
+		},
 		"key of a duplicate": {
 			processed: keyed("a", "k"), earlier: keyed("b", "k"), repeat: keyed("c", "k"),
 			want: inbox.Duplicate, first: delivery.First{MessageID: "a"},
@@ -129,4 +135,22 @@ func TestA21_SharedTransactionIsRejectedWhereNoCommitCanBeBlocked(t *testing.T) 
 	}))
 
 	require.Empty(t, f.inboxRows(consumer))
+}
+
+func TestA4_EachDuplicateOfABatchGetsItsOwnOriginal(t *testing.T) {
+	f := newFixture(t)
+	compensated := inboxfixture.Message{ID: "compensated"}
+	f.Process(order)
+	f.Accept(resent)
+	f.compensate(compensated)
+	keys := []inbox.Key{inboxfixture.Message{ID: "new"}.Key(), order.Key(), resent.Key(), compensated.Key()}
+
+	firsts := new(delivery.Firsts)
+	outcomes, err := f.beginBatch(withDeadHook(t.Context()), delivery.BeginOptions{Firsts: firsts}, keys...)
+
+	require.NoError(t, err)
+	require.Equal(t, []inbox.Outcome{inbox.Fresh, inbox.Duplicate, inbox.Duplicate, inbox.Duplicate}, outcomes)
+	require.Equal(t, delivery.First{MessageID: "a"}, firsts.Of(order.Key()))
+	require.Equal(t, delivery.First{MessageID: "b", Accepted: true}, firsts.Of(resent.Key()))
+	require.Equal(t, delivery.First{MessageID: "compensated", DeadSeq: f.seqs()[1]}, firsts.Of(compensated.Key()))
 }

@@ -2,6 +2,7 @@ package dedup_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"time"
 
@@ -156,4 +157,32 @@ func TestB7_DeadLettersSayWhetherTheyAreCompensatedOrHaveSucceeded(t *testing.T)
 		require.Equal(t, id == "compensated", found.Compensated, id)
 		require.Equal(t, id == "succeeded", found.Succeeded, id)
 	}
+}
+
+func TestB14_DuplicateOfEitherOfTwoDeadMessagesWithOneIDIsNoConflict(t *testing.T) {
+	aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
+		f.compensate(order)
+		dead, details := conflict.Dead()
+		dead.MessageID = "a#" + strings.Repeat("0", 26)
+		details.GeneratedID = true
+		require.NoError(t, f.Protocol.Inbox.Bury(t.Context(), dead, details))
+
+		for i, m := range []inboxfixture.Message{order, conflict} {
+			first := begin.expect(withDeadHook(t.Context()), t, m.Key(), inbox.Duplicate)
+			require.Equal(t, delivery.First{MessageID: "a", DeadSeq: f.seqs()[i]}, first)
+		}
+	})
+}
+
+func TestA15_SuccessOfAnotherConsumerSkipsNothing(t *testing.T) {
+	f := newFixture(t)
+	f.compensate(payment)
+	f.discard()
+	f.Bury(resent)
+	require.NoError(t, f.Protocol.StoreSuccess(t.Context(), resent.Key()))
+
+	f.exec(`UPDATE inbox_stored SET consumer = 'shipping'`)
+	f.Bury(inboxfixture.Message{ID: resent.ID})
+
+	require.Empty(t, f.findCompensated(payment))
 }

@@ -9,11 +9,15 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // begin deduplicates key in a transaction that commits.
@@ -269,4 +273,43 @@ func TestF3_CanceledMessageIsSkipped(t *testing.T) {
 
 	require.Equal(t, []string{dedup.Processed}, f.column(`SELECT state FROM inbox_messages`))
 	require.Equal(t, inbox.Duplicate, f.Process(order))
+}
+
+func TestA6_FailedInsertIsNeverFresh(t *testing.T) {
+	aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
+		f.exec(`CREATE TRIGGER skipped BEFORE INSERT ON inbox_messages BEGIN SELECT RAISE(IGNORE); END`)
+		begin.expect(t.Context(), t, order.Key(), inbox.InFlight)
+
+		f.exec(`DROP TRIGGER skipped`)
+		f.exec(`CREATE TRIGGER broken BEFORE INSERT ON inbox_messages BEGIN SELECT RAISE(ABORT, 'broken table'); END`)
+		_, _, err := begin(t.Context(), order.Key())
+		require.ErrorContains(t, err, "broken table")
+	})
+}
+
+// transactionsOnly is a driver that cannot query without a transaction.
+type transactionsOnly struct{ uow.Beginner }
+
+func TestA4_DriverWithoutPlainQueriesStillFindsRowsOfTheFormerName(t *testing.T) {
+	f := newFixture(t)
+	f.Process(order)
+	f.rename("old")
+	limited := inboxtest.Protocol(inboxstore.New(uow.New(transactionsOnly{uow.SQL(f.DB.DB)}, dialect.SQLite)))
+
+	_, err := limited.Seen(t.Context(), order.Key())
+	require.NoError(t, err)
+
+	seen, err := limited.SeenFormerly(t.Context(), order.Key(), "old", nil)
+	require.NoError(t, err)
+	require.True(t, seen)
+}
+
+func TestB4_ProcessedMessageIsADuplicateWhicheverStoreDeliversIt(t *testing.T) {
+	aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
+		f.Process(order)
+		key := order.Key()
+		key.Claim = &rowclaim.Claim{Store: newFixture(t).Protocol.Inbox}
+
+		begin.expect(t.Context(), t, key, inbox.Duplicate)
+	})
 }
