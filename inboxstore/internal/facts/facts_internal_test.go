@@ -19,9 +19,15 @@ const billing = "billing"
 func minute(n int) time.Time { return time.Unix(0, 0).Add(time.Duration(n) * time.Minute) }
 
 func newRow(table, queue, state string, changes ...func(*Row)) Row {
-	row := Row{Table: table, Queue: queue, RowState: state, RowTime: minute(1), finishedAt: minute(2)}
-	row.MessageID = "a"
-	row.Now = minute(9)
+	row := Row{
+		Table:      table,
+		Queue:      queue,
+		RowState:   state,
+		MessageID:  "a",
+		RowTime:    minute(1),
+		finishedAt: minute(2),
+		Now:        minute(9),
+	}
 	for _, change := range changes {
 		change(&row)
 	}
@@ -111,6 +117,17 @@ func TestB8_F3_RowsGiveTheStatesOfAMessage(t *testing.T) {
 			rows:     Rows{mainRow(record.Dead, digest(1)), retryRow(record.Leased, digest(2))},
 			findings: states{inbox.StateRunning, inbox.StateDead},
 		},
+		"retry after a displaced dead row": {
+			rows:     Rows{retryRow(record.Leased, digest(2)), mainRow(record.Dead, digest(1))},
+			findings: states{inbox.StateRunning, inbox.StateDead},
+		},
+		"canceled by another consumer": {
+			rows: Rows{inboxRow(dedup.Processed), mainRow(record.Canceled, inQueue("shipping"))}, findings: states{inbox.StateHandled},
+		},
+		"retry in leased mode": {
+			rows:     Rows{inboxRow(dedup.Leased), retryRow(record.Pending, failed)},
+			findings: states{inbox.StateRunning, inbox.StateWaiting},
+		},
 		"processed by another consumer": {
 			rows:     Rows{inboxRow(dedup.Processed, inQueue("shipping"), digest(2)), mainRow(record.Dead, digest(1))},
 			findings: states{inbox.StateDead},
@@ -145,6 +162,10 @@ func TestB8_FindingDescribesTheRowThatDecides(t *testing.T) {
 		"canceled":           {rows: Rows{processed, mainRow(record.Canceled, seq(7))}, want: inbox.Finding{At: minute(2), Seq: 7}},
 		"canceled, stripped": {rows: Rows{mainRow(record.Canceled, seq(7), stripped)}, want: inbox.Finding{At: minute(2), InboxRowDeleted: true}},
 		"erased":             {rows: Rows{processed, mainRow(record.Processed, erased)}, want: inbox.Finding{At: minute(1), Erased: true}},
+		"erased, but not by another consumer": {
+			rows: Rows{processed, mainRow(record.Processed, erased), inboxRow(dedup.Processed, inQueue("shipping"), digest(1))},
+			want: inbox.Finding{At: minute(1), Erased: true},
+		},
 		"error after an erasure": {
 			rows: Rows{processed, mainRow(record.Processed, erased, hasError)}, want: inbox.Finding{At: minute(1)},
 		},

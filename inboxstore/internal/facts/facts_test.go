@@ -27,6 +27,10 @@ func TestB8_FindReadsTheColumnsOfARow(t *testing.T) {
 
 		f.lease(payment)
 		require.Equal(t, now.Add(time.Hour), f.Find(payment.ID)[0].Until)
+
+		time.Sleep(2 * time.Hour)
+		f.Bury(payment)
+		require.Equal(t, time.Now().UTC(), f.Find(payment.ID)[0].At)
 	})
 }
 
@@ -65,6 +69,10 @@ func TestB8_FindListsTheReusedRowsOfItsIDAndConsumer(t *testing.T) {
 	}
 
 	require.ElementsMatch(t, []string{current, former}, ids)
+
+	ofAllConsumers, err := f.Store.Find(t.Context(), inbox.Lookup{MessageID: "a"})
+	require.NoError(t, err)
+	require.Len(t, ofAllConsumers, 3)
 }
 
 func TestF3_CancelIsTooLateForAMessageOfTheFormerName(t *testing.T) {

@@ -57,6 +57,7 @@ func TestF5_RereadNoticesEachChangeOfARow(t *testing.T) {
 	m := messageOf(t, accepted, mainRow(record.Pending))
 	require.True(t, m.IsUnchangedIn(interpreted(t, accepted, mainRow(record.Pending), failureCount())))
 
+	require.False(t, messageOf(t, mainRow(record.Pending)).IsUnchangedIn(m.AllConsumers), "new inbox row")
 	for name, reread := range map[string]Rows{
 		"no inbox row": {mainRow(record.Pending)},
 		"no row":       {accepted},
