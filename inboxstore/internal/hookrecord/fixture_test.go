@@ -164,3 +164,14 @@ func (f fixture) rename(former string) bool {
 	require.NoError(f.t, err)
 	return rowsMayRemain
 }
+
+// acceptAsIntake calls Accept as an intake does.
+func (f fixture) acceptAsIntake(m inboxfixture.Message, opts delivery.IntakeOptions) {
+	f.t.Helper()
+
+	opts.Target = consumer
+	require.NoError(f.t, f.DB.Work.Do(f.t.Context(), func(ctx context.Context) error {
+		_, err := f.Store.Accept(delivery.WithIntake(ctx, opts), m.Envelope())
+		return err
+	}))
+}

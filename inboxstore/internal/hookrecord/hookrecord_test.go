@@ -124,7 +124,7 @@ func TestA15_DiscardForgetsASuccessButNoCommittedHook(t *testing.T) {
 		"a copy is retrying": {want: []string{"a succeeded"}, before: func(f fixture) {
 			f.Bury(order)
 			copied := inboxfixture.Message{ID: "a#" + strings.Repeat("0", 26)}
-			details := delivery.Details{Origin: rowformat.Origin{Broker: true, GeneratedID: true}}
+			details := delivery.Details{Broker: true, GeneratedID: true}
 			_, _, err := f.Protocol.Inbox.Postpone(f.t.Context(), copied.Postponed(), anHour, details)
 			require.NoError(f.t, err)
 		}},
@@ -195,7 +195,8 @@ func TestB14_HookSparesAnEstimatedKeyThatIsProcessed(t *testing.T) {
 }
 
 func TestB14_RecordShowsHowAHookHasEndedItsTransaction(t *testing.T) {
-	for statement, wantDead := range map[string]bool{"COMMIT; BEGIN": true, "ROLLBACK; BEGIN": false} {
+	// The DELETE stands for a ROLLBACK that the driver does not notice.
+	for statement, wantDead := range map[string]bool{"COMMIT; BEGIN": true, "DELETE FROM inbox_messages": false} {
 		t.Run(statement, func(t *testing.T) {
 			f := newFixture(t)
 			ctx, cancel := context.WithCancel(t.Context())
@@ -219,4 +220,13 @@ func TestB14_RecordShowsHowAHookHasEndedItsTransaction(t *testing.T) {
 			require.Equal(t, wantDead, len(f.stored()) == 1)
 		})
 	}
+}
+
+func TestB18_CompletionOfALeasedIntakeForgetsItsSuccess(t *testing.T) {
+	f := newFixture(t)
+	require.NoError(t, f.Protocol.StoreSuccess(t.Context(), viaIntake.Key()))
+
+	f.acceptAsIntake(order, delivery.IntakeOptions{Intake: viaIntake, CompletesLease: true})
+
+	require.Empty(t, f.records(viaIntake.Consumer))
 }
