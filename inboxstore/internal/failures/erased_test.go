@@ -45,7 +45,7 @@ func TestF5_DeliveryOfAnErasedRowCannotFail(t *testing.T) {
 	for _, id := range []string{order.ID, ident.ReusedID(order.Key())} {
 		f := newFixture(t)
 		m := inboxfixture.Message{ID: id}
-		details := delivery.Details{Origin: rowformat.Origin{Broker: true}}
+		details := delivery.Details{Broker: true}
 		f.Postpone(m, time.Hour)
 		ctx, _ := f.deliver(m)
 		f.fail(ctx, m, details)
@@ -75,4 +75,13 @@ func TestF5_ConflictLockNameFitsItsColumn(t *testing.T) {
 	require.Equal(t, rowformat.RetryQueue(longest), failures.ConflictLockName(longest))
 	require.LessOrEqual(t, len(failures.ConflictLockName(longest+"1")), inbox.MaxID)
 	require.NotEqual(t, failures.ConflictLockName(longest+"1"), failures.ConflictLockName(longest+"2"))
+}
+
+func TestF5_ConflictLockWritesARowEvenIfThereIsNoCount(t *testing.T) {
+	f := newFixture(t)
+	f.exec(`CREATE TRIGGER locked BEFORE INSERT ON inbox_failures BEGIN SELECT RAISE(ABORT, 'the row is locked'); END`)
+	dead, details := inboxfixture.Message{ID: ident.ReusedID(conflict.Key())}.Dead()
+	details.ConflictsWith = order.ID
+
+	require.ErrorContains(t, f.Protocol.Inbox.Bury(t.Context(), dead, details), "the row is locked")
 }
