@@ -12,6 +12,16 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
+// wait stores a broker's message in the retry queue before it has run.
+func (f fixture) wait(p delivery.Postponed) {
+	f.t.Helper()
+
+	details := inboxtest.BrokerDetails()
+	details.Queueing.AlwaysStore = true
+	_, _, err := f.Protocol.Inbox.Behind(f.t.Context(), p, details)
+	require.NoError(f.t, err)
+}
+
 func TestB11_B13_BlockedMessageIsAckedOnlyIfTheInboxHasIt(t *testing.T) {
 	inLane := func(m inboxfixture.Message) inboxfixture.Message {
 		m.OrderingKey = "account"
@@ -20,12 +30,7 @@ func TestB11_B13_BlockedMessageIsAckedOnlyIfTheInboxHasIt(t *testing.T) {
 	m := inLane(order)
 	head := inLane(inboxfixture.Message{ID: "head"})
 	block := func(f fixture) { f.Postpone(head, time.Hour) }
-	wait := func(f fixture) {
-		details := inboxtest.BrokerDetails()
-		details.Queueing.AlwaysStore = true
-		_, _, err := f.Protocol.Inbox.Behind(f.t.Context(), m.Postponed(), details)
-		require.NoError(f.t, err)
-	}
+	wait := func(f fixture) { f.wait(m.Postponed()) }
 	retry := func(f fixture) { f.Postpone(m, time.Hour) }
 
 	type result struct{ kept, hasCopy, hasRetry bool }
@@ -40,6 +45,9 @@ func TestB11_B13_BlockedMessageIsAckedOnlyIfTheInboxHasIt(t *testing.T) {
 		"processed":       {setup: []func(fixture){block, func(f fixture) { f.Process(m) }}},
 		"accepted":        {setup: []func(fixture){block, func(f fixture) { f.Accept(m) }}, want: result{kept: true}},
 		"conflict":        {setup: []func(fixture){block, func(f fixture) { f.Process(conflict) }}, wantErr: delivery.ErrConflict},
+		"processed, and it must be stored": {
+			setup: []func(fixture){func(f fixture) { f.Process(m) }}, queueing: delivery.BehindOptions{AlwaysStore: true},
+		},
 		"not to be stored": {
 			setup: []func(fixture){block}, queueing: delivery.BehindOptions{FailIfBlocked: true}, wantErr: delivery.ErrBlocked,
 		},
@@ -70,28 +78,54 @@ func TestB11_B13_BlockedMessageIsAckedOnlyIfTheInboxHasIt(t *testing.T) {
 	}
 }
 
-func TestA1_PossibleConflictWaitsForItsFinalKeyIfItMustBeStored(t *testing.T) {
-	f := newFixture(t)
-	f.Process(order)
-	details := estimatedKey
-	details.Queueing.AlwaysStore = true
+func TestA1_PossibleConflictWaitsForItsFinalKeyOnlyIfItMustBeStored(t *testing.T) {
+	for _, alwaysStore := range []bool{true, false} {
+		f := newFixture(t)
+		f.Process(order)
+		f.Postpone(inboxfixture.Message{ID: "head", OrderingKey: "account"}, time.Hour)
+		blocked := conflict.Postponed()
+		blocked.OrderingKey = "account"
+		details := estimatedKey
+		details.Queueing.AlwaysStore = alwaysStore
 
-	kept, _, err := f.Protocol.Inbox.Behind(t.Context(), conflict.Postponed(), details)
+		kept, _, err := f.Protocol.Inbox.Behind(t.Context(), blocked, details)
 
-	require.NoError(t, err)
-	require.True(t, kept)
-	require.Equal(t, []string{"retry a accepted"}, f.stored())
+		require.NoError(t, err)
+		require.Equal(t, alwaysStore, kept)
+		require.Equal(t, alwaysStore, slices.Contains(f.stored(), "retry a accepted"))
+	}
 }
 
 func TestB11_WaitingRedeliveryReplacesItsDeadRowAndMustRun(t *testing.T) {
 	f := newFixture(t)
 	f.Bury(order)
-	details := inboxtest.BrokerDetails()
-	details.Queueing.AlwaysStore = true
 
-	_, _, err := f.Protocol.Inbox.Behind(t.Context(), order.Postponed(), details)
+	f.wait(order.Postponed())
 
-	require.NoError(t, err)
+	require.Equal(t, []string{"retry a accepted"}, f.stored())
+	require.Equal(t, []string{"1"}, f.column(`SELECT must_run FROM inbox_stored`))
+}
+
+func TestB11_DuplicateLeavesAWaitingRowUnchanged(t *testing.T) {
+	f := newFixture(t)
+	f.wait(payment.Postponed())
+	duplicate := payment.Postponed()
+	duplicate.Payload = []byte("other")
+
+	f.wait(duplicate)
+
+	require.Equal(t, []string{"payment"}, f.column(`SELECT payload FROM inbox_stored`))
+}
+
+func TestB11_DuplicateOfAWaitingRowDeletesAConcurrentDeadRow(t *testing.T) {
+	f := newFixture(t)
+	f.Bury(order)
+	f.exec(`UPDATE inbox_stored SET message_id = 'hidden'`)
+	f.wait(order.Postponed())
+	f.exec(`UPDATE inbox_stored SET message_id = ?`, order.ID)
+
+	f.wait(order.Postponed())
+
 	require.Equal(t, []string{"retry a accepted"}, f.stored())
 	require.Equal(t, []string{"1"}, f.column(`SELECT must_run FROM inbox_stored`))
 }

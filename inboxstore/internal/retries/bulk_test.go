@@ -5,7 +5,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
@@ -14,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
 // buryAccepted accepts m, unless it is stored already, and lets its delivery end as dead.
@@ -218,11 +218,7 @@ func TestD1_UndecodableRetryBecomesDeadWithItsMetadata(t *testing.T) {
 		f.exec(`UPDATE inbox_stored SET metadata = '[1]'`)
 		f.exec(`UPDATE inbox_failures SET had_success = 1`)
 
-		subscriber, err := inboxstore.NewSubscriber(f.Store, inboxstore.SubscriberConfig{Logger: watermill.NopLogger{}})
-		require.NoError(t, err)
-		defer func() { require.NoError(t, subscriber.Close()) }()
-		_, err = subscriber.Subscribe(t.Context(), consumer)
-		require.NoError(t, err)
+		f.subscribe(t.Context())
 		time.Sleep(5 * time.Second)
 
 		require.Equal(t, []string{"a dead"}, f.stored())
@@ -231,4 +227,90 @@ func TestD1_UndecodableRetryBecomesDeadWithItsMetadata(t *testing.T) {
 		require.Len(t, f.history(order), 2)
 		require.True(t, f.Find(order.ID)[0].Succeeded)
 	})
+}
+
+func TestB7_PageOfGiveUpsHandlesFreeAndTakenIDs(t *testing.T) {
+	f := newFixture(t)
+	details := inboxtest.BrokerDetails()
+	details.Invalid = "no ID"
+	_, err := f.postpone(t.Context(), resent, details)
+	require.NoError(t, err)
+	f.Postpone(order, time.Hour)
+	f.exec(`UPDATE inbox_stored SET digest = NULL`)
+	f.Process(conflict)
+
+	f.giveUp()
+
+	require.Equal(t, []string{"b dead", ident.ReusedID(order.Key()) + " dead"}, f.stored())
+	stored, err := f.Protocol.ReadCopy(t.Context(), resent.Key())
+	require.NoError(t, err)
+	require.Equal(t, inboxtest.BrokerDetails().Origin, stored.Origin)
+}
+
+func TestB7_DuplicateIsReplayedIfTheFirstMessageLosesARace(t *testing.T) {
+	f := newFixture(t)
+	f.acceptFromIntake(payment, viaIntake)
+	f.buryAccepted(payment)
+	f.buryAccepted(resent)
+	f.exec(`CREATE TRIGGER race BEFORE INSERT ON inbox_messages WHEN NEW.consumer = 'billing' AND NEW.message_id = 'a'
+		BEGIN SELECT RAISE(IGNORE); END`)
+
+	f.replay()
+
+	require.Equal(t, []string{"a dead", "b accepted"}, f.stored())
+	require.Empty(t, f.inboxRows(viaIntake.Consumer))
+}
+
+func TestB7_ReplayHidesASupersededRowOfAnEarlierRelease(t *testing.T) {
+	f := newFixture(t)
+	f.Bury(order)
+	f.exec(`UPDATE inbox_stored SET digest = NULL`)
+	f.Process(order)
+
+	f.replay()
+
+	require.Equal(t, []string{"a dead"}, f.stored())
+	dead, err := f.Store.ListDead(t.Context(), inboxstore.DeadFilter{})
+	require.NoError(t, err)
+	require.Empty(t, dead)
+}
+
+func TestA28_ReplayDoesNotCountAsAMessageThatHasOnlyWaited(t *testing.T) {
+	for name, test := range map[string]struct {
+		store func(fixture)
+		want  bool
+	}{
+		"waiting": {want: true, store: func(f fixture) { f.wait(order.Postponed()) }},
+		"replay": {store: func(f fixture) {
+			f.Bury(order)
+			f.replay()
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				test.store(f)
+				msg := <-f.subscribe(t.Context())
+				defer msg.Ack()
+
+				onlyWaited, err := delivery.StoredOf(msg).OnlyWaited()
+
+				require.NoError(t, err)
+				require.Equal(t, test.want, onlyWaited)
+			})
+		})
+	}
+}
+
+func TestB7_ExpiredDeliveryWhoseIDIsTakenIsGivenUpWithAReason(t *testing.T) {
+	f := newFixture(t)
+	f.wait(order.Postponed())
+	f.deliver(order)
+	f.expireLeases()
+	f.Process(conflict)
+
+	f.giveUp()
+
+	require.Equal(t, []string{ident.ReusedID(order.Key()) + " dead"}, f.stored())
+	require.Contains(t, f.column(`SELECT last_error FROM inbox_stored`)[0], "its lease had expired")
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -15,6 +16,7 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -54,9 +56,9 @@ func TestB6_DeadMessageReplacesItsRetryAndFailureCount(t *testing.T) {
 	for name, caller := range callers {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
-			f.Bury(order)
 			f.Postpone(order, time.Hour)
 
+			require.NoError(t, f.bury(t.Context(), order, caller))
 			require.NoError(t, f.bury(t.Context(), order, caller))
 
 			require.Equal(t, []string{"a dead"}, f.stored())
@@ -210,16 +212,41 @@ func TestB14_HookRunsOnlyIfItCannotRepeatOrUndoOtherWork(t *testing.T) {
 		details func(*delivery.Details)
 		want    bool
 	}{
-		"first death":                       {dead: payment, want: true},
-		"second death":                      {before: compensated, dead: payment},
-		"duplicate by key":                  {before: compensated, dead: resent},
-		"reused- row":                       {dead: inboxfixture.Message{ID: ident.ReusedID(order.Key())}},
-		"former ID":                         {before: compensated, dead: inboxfixture.Message{ID: "c"}, details: func(d *delivery.Details) { d.FormerID = "a" }},
-		"unused estimate":                   {dead: resent, details: estimate, want: true},
-		"processed estimate":                {before: func(f fixture) { f.Process(payment) }, dead: resent, details: estimate},
-		"compensated estimate":              {before: compensated, dead: resent, details: estimate},
-		"after a trusted estimate":          {before: compensatedByEstimate(true), dead: resent},
-		"after an untrusted estimate":       {before: compensatedByEstimate(false), dead: resent, want: true},
+		"first death":                 {dead: payment, want: true},
+		"second death":                {before: compensated, dead: payment},
+		"duplicate by key":            {before: compensated, dead: resent},
+		"reused- row":                 {dead: inboxfixture.Message{ID: ident.ReusedID(order.Key())}},
+		"former ID":                   {before: compensated, dead: inboxfixture.Message{ID: "c"}, details: func(d *delivery.Details) { d.FormerID = "a" }},
+		"unused estimate":             {dead: resent, details: estimate, want: true},
+		"processed estimate":          {before: func(f fixture) { f.Process(payment) }, dead: resent, details: estimate},
+		"compensated estimate":        {before: compensated, dead: resent, details: estimate},
+		"after a trusted estimate":    {before: compensatedByEstimate(true), dead: resent},
+		"after an untrusted estimate": {before: compensatedByEstimate(false), dead: resent, want: true},
+		"after an estimate from the message alone": {dead: resent, before: func(f fixture) {
+			_, err := f.buryWithHook(payment, func(details *delivery.Details) {
+				estimate(details)
+				details.KeyFromMessage = true
+			})
+			require.NoError(f.t, err)
+		}},
+		"sibling of a delivery that has succeeded": {
+			before: func(f fixture) { require.NoError(f.t, f.Protocol.StoreSuccess(f.t.Context(), viaIntake.Key())) },
+			dead:   order, details: from(rowformat.Intake{Sibling: true}), want: true,
+		},
+		"after a suppressed hook": {dead: payment, want: true, before: func(f fixture) {
+			f.Process(payment)
+			_, err := f.buryWithHook(resent, func(details *delivery.Details) {
+				estimate(details)
+				details.KeysStable = true
+			})
+			require.NoError(f.t, err)
+			f.exec(`DELETE FROM inbox_messages WHERE consumer = ?`, consumer)
+		}},
+		"compensated copy of an earlier release": {dead: order, before: func(f fixture) {
+			copied := inboxfixture.Message{ID: "a#" + strings.Repeat("0", 26)}
+			_, err := f.buryWithHook(copied, func(details *delivery.Details) { details.GeneratedID = true })
+			require.NoError(f.t, err)
+		}},
 		"compensated in the intake":         {before: compensatedInIntake, dead: order, details: from(rowformat.Intake{})},
 		"purged record of the intake":       {dead: order, details: from(rowformat.Intake{Hooked: true})},
 		"sibling of a compensated delivery": {before: compensatedInIntake, dead: order, details: from(rowformat.Intake{Sibling: true}), want: true},
@@ -291,11 +318,13 @@ func TestB14_HookCommitsTogetherWithTheDeath(t *testing.T) {
 func TestB14_HookGetsACopyOfTheMessageWithItsOriginalKey(t *testing.T) {
 	f := newFixture(t)
 	dead, details := payment.Dead()
+	dead.Metadata = map[string]string{"trace": "1"}
 	details.Intake = &rowformat.Intake{Consumer: "intake", MessageID: "a", IdempotencyKey: "original", Scoped: true}
 	var key string
 	details.Hook = func(_ context.Context, dead inbox.Dead) error {
 		key = dead.IdempotencyKey
 		clear(dead.Payload)
+		clear(dead.Metadata)
 		return nil
 	}
 
@@ -303,6 +332,7 @@ func TestB14_HookGetsACopyOfTheMessageWithItsOriginalKey(t *testing.T) {
 
 	require.Equal(t, "original", key)
 	require.Equal(t, payment.Payload, string(dead.Payload))
+	require.NotEmpty(t, dead.Metadata)
 }
 
 func TestA15_B14_StoredSuccessForbidsTheHookAndOutlastsTheDeath(t *testing.T) {
@@ -329,4 +359,75 @@ func TestA15_B14_StoredSuccessForbidsTheHookAndOutlastsTheDeath(t *testing.T) {
 			require.True(t, f.Find(order.ID)[0].Succeeded)
 		})
 	}
+}
+
+func TestA15_SuccessInTheHandlersStoreForbidsTheHook(t *testing.T) {
+	source, handlers := newFixture(t), newFixture(t)
+	source.Accept(order)
+	ctx, _ := source.deliver(order)
+	handlers.Postpone(order, 0)
+	handlers.exec(`UPDATE inbox_failures SET had_success = 1`)
+
+	err := handlers.bury(ctx, order, func(details *delivery.Details) {
+		details.Hook = func(context.Context, inbox.Dead) error { return nil }
+	})
+
+	require.ErrorIs(t, err, delivery.ErrHadSuccess)
+	require.NoError(t, handlers.bury(ctx, order, nil))
+}
+
+func TestB14_HookThatIsRunningElsewhereKeepsTheMessageAlive(t *testing.T) {
+	f := newFixture(t)
+	f.lease(order)
+	f.exec(`UPDATE inbox_messages SET consumer = ?`, rowformat.DeadHookConsumer(consumer))
+
+	ran, err := f.buryWithHook(order, nil)
+
+	require.ErrorIs(t, err, inbox.ErrInFlight)
+	require.NotErrorAs(t, err, new(delivery.DeadHookError))
+	require.False(t, ran)
+	require.Empty(t, f.stored())
+}
+
+func TestA30_OnlyADeathWithAHookCountsTowardThePoolLimit(t *testing.T) {
+	f := newFixture(t)
+	var limited int
+	limit := func(details *delivery.Details) {
+		details.LimitHook = func(ctx context.Context) context.Context {
+			limited++
+			return ctx
+		}
+	}
+
+	require.NoError(t, f.bury(t.Context(), order, limit))
+	require.Zero(t, limited)
+
+	_, err := f.buryWithHook(order, limit)
+	require.NoError(t, err)
+	require.Equal(t, 1, limited)
+}
+
+func TestB7_DeadMessageLosesTheMarkThatSkipsItsHandler(t *testing.T) {
+	f := newFixture(t)
+
+	require.NoError(t, f.bury(t.Context(), order, func(details *delivery.Details) { details.Invalid = "no ID" }))
+
+	stored, err := f.Protocol.ReadCopy(t.Context(), order.Key())
+	require.NoError(t, err)
+	require.Equal(t, inboxtest.BrokerDetails().Origin, stored.Origin)
+}
+
+func TestB18_F5_ConflictInAnIntakeIsStoredUnlessTheFormerNameHasErasedTheID(t *testing.T) {
+	f := newFixture(t)
+	f.Accept(order)
+	letter := inboxfixture.Message{ID: ident.ReusedID(conflict.Key()), Payload: conflict.Payload}
+
+	f.acceptAsIntake(conflict, delivery.IntakeOptions{Intake: viaIntake})
+	require.Equal(t, []string{"a accepted", letter.ID + " dead"}, f.stored())
+	require.Len(t, f.history(letter), 1)
+
+	f.erase(order.ID)
+	f.rename("old")
+	err := f.bury(t.Context(), letter, func(details *delivery.Details) { details.ConflictsWith = order.ID })
+	require.ErrorIs(t, err, delivery.ErrDuplicate)
 }

@@ -5,11 +5,15 @@ import (
 	"crypto/rand"
 	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
@@ -216,4 +220,43 @@ func (f fixture) acceptFromIntake(m inboxfixture.Message, from rowformat.Intake)
 	f.exec(`UPDATE inbox_stored SET metadata = ? WHERE message_id = ?`, metadata, m.ID)
 	f.exec(`INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key) VALUES (?, ?, ?, nullif(?, ''))`,
 		from.Consumer, from.MessageID, from.Tenant, from.IdempotencyKey)
+}
+
+// rename gives all rows to the name former, and records the rename as an earlier release did. It reports whether inbox
+// rows of that name may remain.
+func (f fixture) rename(former string) bool {
+	f.t.Helper()
+
+	f.exec(`UPDATE inbox_messages SET consumer = replace(consumer, ?, ?), recorded_at = 1`, consumer, former)
+	f.exec(`UPDATE inbox_stored SET consumer = replace(consumer, ?, ?)`, consumer, former)
+	f.exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES (?, ?)`, consumer, rowformat.RenameMarker)
+
+	rowsMayRemain, err := f.Protocol.LinkFormerName(f.t.Context(), consumer, former)
+	require.NoError(f.t, err)
+	return rowsMayRemain
+}
+
+// subscribe starts a subscriber that polls rarely, and waits until it is idle. It needs a synctest bubble.
+func (f fixture) subscribe(ctx context.Context) <-chan *message.Message {
+	f.t.Helper()
+
+	subscriber, err := inboxstore.NewSubscriber(f.Store, inboxstore.SubscriberConfig{Poll: time.Hour, Logger: watermill.NopLogger{}})
+	require.NoError(f.t, err)
+	f.t.Cleanup(func() { require.NoError(f.t, subscriber.Close()) })
+
+	messages, err := subscriber.Subscribe(ctx, consumer)
+	require.NoError(f.t, err)
+	synctest.Wait()
+	return messages
+}
+
+// acceptAsIntake calls Accept as an intake does.
+func (f fixture) acceptAsIntake(m inboxfixture.Message, opts delivery.IntakeOptions) {
+	f.t.Helper()
+
+	opts.Target = consumer
+	require.NoError(f.t, f.DB.Work.Do(f.t.Context(), func(ctx context.Context) error {
+		_, err := f.Store.Accept(delivery.WithIntake(ctx, opts), m.Envelope())
+		return err
+	}))
 }

@@ -2,6 +2,7 @@ package retries_test
 
 import (
 	"context"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
@@ -33,7 +34,7 @@ func (f fixture) postpone(ctx context.Context, m inboxfixture.Message, details d
 }
 
 // estimatedKey has the details of a broker's message that has failed before the inbox stage.
-var estimatedKey = delivery.Details{Origin: rowformat.Origin{Broker: true}, NoHook: true}
+var estimatedKey = delivery.Details{Broker: true, NoHook: true}
 
 // copyOf returns the details of a broker's delivery that may be a copy of a stored retry.
 func copyOf(m inboxfixture.Message) delivery.Details {
@@ -281,4 +282,53 @@ func TestB11_ReadCopyReturnsTheRetryOfAnID(t *testing.T) {
 
 	require.NoError(t, err)
 	require.Equal(t, order.Key(), stored.Key)
+}
+
+func TestA11_InvalidKeyIsNeitherPostponedNorBuried(t *testing.T) {
+	f := newFixture(t)
+	invalid := inboxfixture.Message{ID: strings.Repeat("x", inbox.MaxID+1)}
+
+	_, err := f.postpone(t.Context(), invalid, inboxtest.BrokerDetails())
+
+	require.Error(t, err)
+	require.Error(t, f.bury(t.Context(), invalid, nil))
+	require.Empty(t, f.stored())
+}
+
+func TestB6_RetryIsDeliveredWhenItIsDueWithoutAPoll(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		messages := f.subscribe(t.Context())
+
+		f.Postpone(order, time.Second)
+
+		testutil.Receive(t, "the retry", messages, testutil.Within(2*time.Second)).Ack()
+	})
+}
+
+func TestB11_CopyIsNotAckedIfItsRowIsTakenDuringTheRefresh(t *testing.T) {
+	for name, race := range map[string]string{
+		"claimed": `UPDATE inbox_stored SET state = 'leased', lease_owner = 'other', lease_token = 'other', lease_until = 1`,
+		"deleted": `DELETE FROM inbox_stored`,
+	} {
+		t.Run(name, func(t *testing.T) {
+			f := newFixture(t)
+			f.Postpone(order, time.Hour)
+			f.exec(`CREATE TRIGGER race AFTER UPDATE OF payload ON inbox_stored BEGIN ` + race + `; END`)
+
+			_, err := f.postpone(t.Context(), order, copyOf(order))
+
+			require.ErrorIs(t, err, delivery.ErrRowLeased)
+		})
+	}
+}
+
+func TestB11_FailedDeliveryDoesNotReplaceADifferentDeadMessage(t *testing.T) {
+	f := newFixture(t)
+	f.Postpone(order, time.Hour)
+	require.NoError(t, f.bury(t.Context(), conflict, callers["from the application"]))
+
+	f.Postpone(order, time.Hour)
+
+	require.Equal(t, []string{"retry a accepted", "a dead"}, f.stored())
 }
