@@ -3,11 +3,16 @@ package ordering_test
 import (
 	"context"
 	"crypto/rand"
+	"strconv"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/ThreeDotsLabs/watermill"
+	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
@@ -63,6 +68,26 @@ func (f fixture) stored() []string {
 	return f.column(`SELECT iif(consumer = ?, '', 'retry ') || message_id || ' ' || state FROM inbox_stored ORDER BY seq`, consumer)
 }
 
+// seqs returns the numbers of all stored rows.
+func (f fixture) seqs() (seqs []int64) {
+	f.t.Helper()
+
+	for _, text := range f.column(`SELECT seq FROM inbox_stored ORDER BY seq`) {
+		seq, err := strconv.ParseInt(text, 10, 64)
+		require.NoError(f.t, err)
+		seqs = append(seqs, seq)
+	}
+	return seqs
+}
+
+// replay replays every dead row by its number.
+func (f fixture) replay() {
+	f.t.Helper()
+
+	_, err := f.Store.ReplayDead(f.t.Context(), f.seqs()...)
+	require.NoError(f.t, err)
+}
+
 // deliver leases the stored row of m as a subscriber does, also if another delivery has leased it. It prefers the main
 // queue, and returns the context and the claim of the delivery. The key of the delivery is claim.Stored.Key.
 func (f fixture) deliver(m inboxfixture.Message) (context.Context, *rowclaim.Claim) {
@@ -89,4 +114,18 @@ func (f fixture) deliver(m inboxfixture.Message) (context.Context, *rowclaim.Cla
 	_, claim.Stored.Origin = rowformat.Parse(queue, m.ID, nil, metadata)
 
 	return &delivery.Delivery{Context: f.t.Context(), Stored: &claim.Stored}, claim
+}
+
+// subscribe starts a subscriber that polls rarely, and waits until it is idle. It needs a synctest bubble.
+func (f fixture) subscribe(ctx context.Context) <-chan *message.Message {
+	f.t.Helper()
+
+	subscriber, err := inboxstore.NewSubscriber(f.Store, inboxstore.SubscriberConfig{Poll: time.Hour, Logger: watermill.NopLogger{}})
+	require.NoError(f.t, err)
+	f.t.Cleanup(func() { require.NoError(f.t, subscriber.Close()) })
+
+	messages, err := subscriber.Subscribe(ctx, consumer)
+	require.NoError(f.t, err)
+	synctest.Wait()
+	return messages
 }

@@ -104,8 +104,8 @@ func (f *lookupFixture) start(ctx context.Context, orderingKey string, details d
 
 func (f *lookupFixture) deliverTo(ctx context.Context, handler any) context.Context {
 	return &delivery.Delivery{
-		Context:  ctx,
-		Pipeline: delivery.Pipeline{Route: delivery.Route{Handler: handler}, Subscription: f.t.Context()},
+		Context: ctx,
+		Handler: handler, Subscription: f.t.Context(),
 	}
 }
 

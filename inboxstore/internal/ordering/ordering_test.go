@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
@@ -32,7 +32,7 @@ func (f fixture) behind(ctx context.Context, m inboxfixture.Message, queueing de
 
 // inRouter returns the context of a router's delivery, whose calls can share a query.
 func inRouter(ctx context.Context) context.Context {
-	return &delivery.Delivery{Context: ctx, Pipeline: delivery.Pipeline{Route: delivery.Route{Handler: "handler"}, Subscription: ctx}}
+	return &delivery.Delivery{Context: ctx, Handler: "handler", Subscription: ctx}
 }
 
 func TestB13_MessageWaitsOnlyBehindAnUnfinishedOneWithItsKey(t *testing.T) {
@@ -214,6 +214,16 @@ func TestB13_SubscriberWakesWhenAMessageCanRun(t *testing.T) {
 			},
 			unblock: func(f fixture) { require.NoError(f.t, f.Protocol.Retire(f.t.Context(), head.Key())) },
 		},
+		"its predecessor ends while it is being stored": {
+			before: func(f fixture) {
+				f.Postpone(head, time.Hour)
+				f.exec(`CREATE TRIGGER race AFTER INSERT ON inbox_stored BEGIN DELETE FROM inbox_stored WHERE message_id = 'head'; END`)
+			},
+			unblock: func(f fixture) {
+				_, err := f.behind(f.t.Context(), next, delivery.BehindOptions{})
+				require.NoError(f.t, err)
+			},
+		},
 		"it is stored without a predecessor": {
 			before: func(fixture) {},
 			unblock: func(f fixture) {
@@ -226,18 +236,54 @@ func TestB13_SubscriberWakesWhenAMessageCanRun(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
 				test.before(f)
-				subscriber, err := inboxstore.NewSubscriber(f.Store, inboxstore.SubscriberConfig{Poll: time.Hour})
-				require.NoError(t, err)
-				defer func() { require.NoError(t, subscriber.Close()) }()
-				messages, err := subscriber.Subscribe(t.Context(), consumer)
-				require.NoError(t, err)
-				synctest.Wait()
+				messages := f.subscribe(t.Context())
 
 				test.unblock(f)
 
 				msg := testutil.Receive(t, "the unblocked message", messages, testutil.Within(time.Second))
 				msg.Ack()
 				require.Equal(t, next.ID, msg.UUID)
+			})
+		})
+	}
+}
+
+func TestB15_ReplayDoesNotOvertakeTheOtherKindOfKey(t *testing.T) {
+	replay := func(f fixture) {
+		f.Bury(next)
+		f.replay()
+	}
+	retryWith := func(orderingKey string) func(fixture) {
+		return func(f fixture) { f.Postpone(inboxfixture.Message{ID: "retry", OrderingKey: orderingKey}, time.Hour) }
+	}
+	handshake := &broker.Handshake{
+		OnInbox:   func(string, string) {},
+		InboxPlan: func() broker.InboxPlan { return broker.InboxPlan{TopicKey: "topic"} },
+	}
+
+	for name, test := range map[string]struct {
+		first, second func(fixture)
+		wantDelivery  bool
+	}{
+		"behind the topic's key": {first: retryWith("topic"), second: replay},
+		"behind another key":     {first: retryWith("other"), second: replay, wantDelivery: true},
+		"before the topic's key": {first: replay, second: retryWith("topic"), wantDelivery: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newFixture(t)
+				test.first(f)
+				test.second(f)
+
+				messages := f.subscribe(broker.WithHandshake(t.Context(), handshake))
+
+				select {
+				case msg := <-messages:
+					msg.Ack()
+					require.True(t, test.wantDelivery)
+				case <-time.After(time.Second):
+					require.False(t, test.wantDelivery)
+				}
 			})
 		})
 	}
