@@ -13,6 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/erasure"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 )
@@ -331,6 +332,17 @@ func TestF5_ErasureLeavesAnotherTenantsMessageWithTheSameID(t *testing.T) {
 		require.Equal(t, []string{ofOther.Payload}, column(t, in, `SELECT payload FROM inbox_stored WHERE state = 'dead'`))
 	})
 
+	t.Run("the tenant's message is running beside that dead one", func(t *testing.T) {
+		in := inboxfixture.New(t)
+		in.Bury(ofOther)
+		takeLease(t, in, tenantMessage("m"))
+
+		erase(t, in, inbox.Erasure{Tenant: tenant, MessageID: "m"})
+
+		require.Equal(t, []inbox.State{inbox.StateCanceled, inbox.StateDead}, in.States("m"))
+		require.Equal(t, []string{ofOther.Payload}, column(t, in, `SELECT payload FROM inbox_stored WHERE state = 'dead'`))
+	})
+
 	t.Run("only an error of the tenant remains", func(t *testing.T) {
 		in := inboxfixture.New(t)
 		in.Bury(tenantMessage("m"))
@@ -344,6 +356,42 @@ func TestF5_ErasureLeavesAnotherTenantsMessageWithTheSameID(t *testing.T) {
 		require.Equal(t, []string{"content in billing", "digest in billing"}, dataOf(t, in, "m"))
 		require.Equal(t, []inbox.State{inbox.StateAccepted}, in.States("m"))
 	})
+}
+
+func TestF5_ErasureRemovesEveryMessageWithTheID(t *testing.T) {
+	in := inboxfixture.New(t)
+	in.Bury(inboxfixture.Message{ID: "m", Payload: "displaced"})
+	takeLease(t, in, inboxfixture.Message{ID: "m", Payload: "running"})
+	processAs(t, in, "shipping", tenantMessage("m"))
+
+	result := erase(t, in, inbox.Erasure{MessageID: "m"})
+
+	require.Equal(t, 2, result.Canceled)
+	require.Empty(t, dataOf(t, in, "m"))
+	require.Empty(t, column(t, in, `SELECT message_id FROM inbox_stored WHERE erased_at IS NULL`))
+}
+
+func TestF5_ErasureFindsTheErrorsOfADiscardedMessage(t *testing.T) {
+	forEachSelection(t, func(t *testing.T, in *inboxfixture.Inbox, e inbox.Erasure) {
+		in.Bury(tenantMessage("m"))
+		_, err := in.Store.DiscardAllDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+
+		require.Equal(t, inbox.EraseResult{Errors: 1}, erase(t, in, e))
+		require.Empty(t, dataOf(t, in, "m"))
+	})
+}
+
+func TestF5_ResultListsALimitedNumberOfUnfinishedMessages(t *testing.T) {
+	in := inboxfixture.New(t)
+	exec(t, in, `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i <= ?)
+		INSERT INTO inbox_stored (consumer, topic, message_id, tenant_id, payload, metadata) SELECT 'billing', '', i, ?, x'', '{}' FROM n`,
+		erasure.MaxUnfinished, tenant)
+
+	result := erase(t, in, inbox.Erasure{Tenant: tenant, DryRun: true})
+
+	require.Equal(t, erasure.MaxUnfinished+1, result.Canceled)
+	require.Len(t, result.Unfinished, erasure.MaxUnfinished)
 }
 
 func TestF5_MessageOfUnknownTenantMakesTheErasureIncomplete(t *testing.T) {
