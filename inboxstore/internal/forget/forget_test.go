@@ -9,11 +9,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func exec(t *testing.T, in *inboxfixture.Inbox, statement string, args ...any) {
@@ -130,6 +132,36 @@ func TestF9_ForgettingContinuesBehindAChunkOfUnfinishedMessages(t *testing.T) {
 		require.ErrorIs(t, err, inboxstore.ErrConsumerRunning)
 		require.ErrorContains(t, err, "processed a message in the meantime")
 	})
+}
+
+func TestF9_MessageProcessedMeanwhileIsFoundInAnyChunk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		in := inboxfixture.New(t)
+		insertProcessed(t, in, inboxfixture.Consumer, chunkSize)
+		exec(t, in, `UPDATE inbox_messages SET state = 'a'`)
+
+		_, err := in.Store.ForgetProcessed(t.Context(), inboxfixture.Consumer, func(int64) {
+			in.Process(inboxfixture.Message{ID: "at the start of the first chunk"})
+		})
+
+		require.ErrorContains(t, err, "processed a message in the meantime")
+	})
+}
+
+func TestF9_LockedRowFailsTheCall(t *testing.T) {
+	in := inboxfixture.New(t)
+	insertProcessed(t, in, inboxfixture.Consumer, 1)
+
+	// SQLite has no row locks, so a trigger's error stands in for the timeout of one.
+	exec(t, in, `CREATE TRIGGER lock BEFORE DELETE ON inbox_messages BEGIN SELECT RAISE(ABORT, 'locked'); END`)
+	withTimeouts := dialect.SQLite
+	withTimeouts.Classify = func(error) dialect.Class { return dialect.LockTimeout }
+	store := inboxstore.New(uow.New(uow.SQL(in.DB.DB), withTimeouts))
+
+	forgotten, err := store.ForgetProcessed(t.Context(), inboxfixture.Consumer, nil)
+
+	require.ErrorIs(t, err, inbox.ErrInFlight)
+	require.Zero(t, forgotten)
 }
 
 func TestF9_LeasedMessageFailsTheCallUntilItsLeaseExpires(t *testing.T) {
