@@ -289,7 +289,9 @@ func TestB7_NewSeriesOfPurgesProtectsNewCopies(t *testing.T) {
 		for _, id := range []string{"first", "second"} {
 			buryCopyOf(t, in.Store, id)
 			commitID(t, in.Store, id)
-			exec(t, in, `UPDATE inbox_messages SET recorded_at = 1 WHERE message_id = ?`, id)
+			commitID(t, in.Store, "fills the chunk of "+id)
+			commitID(t, in.Store, "ends the series of "+id)
+			exec(t, in, `UPDATE inbox_messages SET recorded_at = 1 WHERE message_id LIKE '%' || ?`, id)
 
 			purgeAll(t, in, inboxstore.Retention{Processed: day})
 
