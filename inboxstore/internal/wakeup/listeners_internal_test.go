@@ -2,6 +2,8 @@ package wakeup
 
 import (
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 
@@ -33,4 +35,17 @@ func TestB11_NewKeyedRetryResumesTheChecksOfItsConsumerOnly(t *testing.T) {
 
 	assert.False(t, billing.noKeyedRetries.Load())
 	assert.True(t, shipping.noKeyedRetries.Load())
+}
+
+func TestB6_AlarmWithoutSubscriptionsDropsThePassedTimes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var a alarm
+
+		for range 10 {
+			a.add(time.Second)
+			time.Sleep(time.Minute)
+		}
+
+		assert.Empty(t, a.later)
+	})
 }

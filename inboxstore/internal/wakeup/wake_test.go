@@ -131,8 +131,12 @@ func TestB11_FinishedAcceptedMessageWakesTheRetryBehindIt(t *testing.T) {
 
 		in.Accept(inboxfixture.Message{ID: "head", OrderingKey: "k"})
 		head := in.receive("head", 0)
-		in.Postpone(inboxfixture.Message{ID: "blocked", OrderingKey: "k"}, time.Second)
-		synctest.Sleep(2 * time.Second)
+		in.Postpone(inboxfixture.Message{ID: "blocked", OrderingKey: "k"}, 10*time.Second)
+
+		// A retry that is not due yet does not end the checks.
+		in.Accept(inboxfixture.Message{ID: "before the retry is due", OrderingKey: "other"})
+		finish(in.receive("before the retry is due", 0))
+		synctest.Sleep(time.Minute)
 		head.Ack()
 
 		in.receive("blocked", 0).Ack()
