@@ -182,6 +182,30 @@ func TestF5_ErasureCoversTheCopiesWithoutATenant(t *testing.T) {
 	}
 }
 
+// Without that digest, the other consumer would skip its stored message as a duplicate.
+func TestF5_CopyKeepsTheDigestThatAnotherPayloadNeeds(t *testing.T) {
+	for _, e := range []inbox.Erasure{{Tenant: tenant}, {Tenant: tenant, MessageID: "m"}} {
+		in := inboxfixture.New(t)
+		in.Process(inboxfixture.Message{ID: "m", Payload: "private"})
+		buryCopy(t, in, inboxfixture.Message{ID: "m", Payload: "unrelated"})
+		processAs(t, in, "shipping", tenantMessage("m"))
+
+		erase(t, in, e)
+
+		require.Equal(t, []string{"digest in billing"}, dataOf(t, in, "m"), "%+v", e)
+	}
+}
+
+func TestF5_MarkersAreNotErasedAsMessages(t *testing.T) {
+	in := inboxfixture.New(t)
+
+	for _, id := range []string{rowformat.RenameMarker, rowformat.SplitMarker} {
+		exec(t, in, `INSERT INTO inbox_messages (state, consumer, message_id) VALUES ('a', 'billing', ?)`, id)
+
+		require.Zero(t, erase(t, in, inbox.Erasure{MessageID: id}))
+	}
+}
+
 func TestF5_ErasureCoversTheIntakeRowOfAMessage(t *testing.T) {
 	for name, test := range map[string]struct {
 		retained bool
@@ -237,9 +261,9 @@ func TestF5_ErasureCoversOnlyProvenCopiesOfOutboxMessages(t *testing.T) {
 	}
 
 	for name, test := range map[string]struct {
-		message                  inboxfixture.Message
-		reach                    func(*testing.T, *inboxfixture.Inbox, inboxfixture.Message)
-		idIsShared, finishedOnly bool
+		message                                  inboxfixture.Message
+		reach                                    func(*testing.T, *inboxfixture.Inbox, inboxfixture.Message)
+		idIsShared, sourceIsErased, finishedOnly bool
 
 		erased, unverified, retained bool
 	}{
@@ -247,6 +271,12 @@ func TestF5_ErasureCoversOnlyProvenCopiesOfOutboxMessages(t *testing.T) {
 		"another payload":            {message: inboxfixture.Message{ID: "1", Payload: "other"}, reach: bury, unverified: true},
 		"another tenant":             {message: inboxfixture.Message{ID: "1", Payload: "sent", Tenant: "other"}, reach: bury, unverified: true},
 		"another tenant and payload": {message: inboxfixture.Message{ID: "1", Payload: "other", Tenant: "other"}, reach: bury},
+		"another tenant and an erased source": {
+			message: inboxfixture.Message{ID: "1", Tenant: "other"}, reach: bury, sourceIsErased: true, unverified: true,
+		},
+		"another tenant and an erased source with a shared ID": {
+			message: inboxfixture.Message{ID: "1", Tenant: "other"}, reach: bury, sourceIsErased: true, idIsShared: true,
+		},
 		"spared":                     {message: inboxfixture.Message{ID: "1", Payload: "sent"}, reach: bury, finishedOnly: true, retained: true},
 		"processed with a UUID":      {message: inboxfixture.Message{ID: uuid}, reach: process, erased: true},
 		"processed with a shared ID": {message: inboxfixture.Message{ID: uuid}, reach: process, idIsShared: true},
@@ -259,6 +289,7 @@ func TestF5_ErasureCoversOnlyProvenCopiesOfOutboxMessages(t *testing.T) {
 			id := test.message.ID
 			test.reach(t, in, test.message)
 			source := erasure.NewSource(id, func(context.Context) (bool, error) { return test.idIsShared, nil })
+			source.Erased = test.sourceIsErased
 			source.Add(inboxfixture.Topic, []byte("sent"))
 
 			e := inbox.Erasure{Tenant: tenant, FinishedOnly: test.finishedOnly}
