@@ -1,6 +1,8 @@
 package counts_test
 
 import (
+	"context"
+	"database/sql"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -8,10 +10,12 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 func exec(t *testing.T, in *inboxfixture.Inbox, statement string, args ...any) {
@@ -77,6 +81,27 @@ func TestC12_MessagesAreCountedByConsumerAndState(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []string{"audit", "billing"}, names)
 	})
+}
+
+// countingBeginner counts the transactions that it begins.
+type countingBeginner struct {
+	uow.Beginner
+	transactions int
+}
+
+func (b *countingBeginner) Begin(ctx context.Context, opts sql.TxOptions) (uow.Conn, error) {
+	b.transactions++
+	return b.Beginner.Begin(ctx, opts)
+}
+
+func TestC12_SeveralConsumersAreCountedInOneTransaction(t *testing.T) {
+	beginner := &countingBeginner{Beginner: uow.SQL(inboxWithEveryState(t).DB.DB)}
+	store := inboxstore.New(uow.New(beginner, dialect.SQLite))
+
+	_, err := store.StoredByConsumer(t.Context(), "billing", "unknown")
+
+	require.NoError(t, err)
+	require.Equal(t, 1, beginner.transactions)
 }
 
 func TestB12_BacklogSeparatesTheTopicsOfBrokersFromTheRest(t *testing.T) {
