@@ -211,6 +211,19 @@ func TestB18_StepsThatDifferOnlyInTheirMetadataGetSeparateDeadLetters(t *testing
 	require.Equal(t, []string{"m accepted payment", "reused dead payment", "reused dead payment"}, storedRows(t, in))
 }
 
+func TestB18_ConflictIsNotStoredAgainAfterItsReplay(t *testing.T) {
+	in := inboxfixture.New(t)
+	pass(t, in, receipt{received: payment})
+	conflict := receipt{intake: "payout", received: inboxfixture.Message{ID: "m", Payload: "payout"}}
+	pass(t, in, conflict)
+	_, err := in.Store.ReplayDead(t.Context(), in.Find("m")[1].Seq)
+	require.NoError(t, err)
+
+	pass(t, in, conflict)
+
+	require.Equal(t, []string{"m accepted payment", "reused accepted payout"}, storedRows(t, in))
+}
+
 // The intake's function can build another payload in each run, as encryption does.
 func TestB18_DuplicateInTheIntakeIsNoConflictInTheTarget(t *testing.T) {
 	in := inboxfixture.New(t)
@@ -249,7 +262,9 @@ func TestB18_IntakeReplacesOnlyTheDeadLetterOfAResend(t *testing.T) {
 		"another intake's message with a prefixed ID": {
 			later: receipt{intake: "payout", received: payment, stored: prefixed}, rows: []string{"m dead payment", "capture/m accepted payment"},
 		},
-		"a redelivery that must keep the order": {later: receipt{received: payment, options: ordered}, rows: []string{"m dead payment"}},
+		"a redelivery that must keep the order": {
+			later: receipt{received: payment, options: ordered, metadata: message.Metadata{"added": "on the way"}}, rows: []string{"m dead payment"},
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			in := inboxfixture.New(t)
