@@ -21,6 +21,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
+	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 func TestB12_DeliveryDescribesItsRow(t *testing.T) {
@@ -42,6 +43,10 @@ func TestB12_DeliveryDescribesItsRow(t *testing.T) {
 		assert.Equal(t, asRetry, state.Stored.HasFailed)
 		assert.Equal(t, asRetry, state.Stored.Broker)
 		assert.Equal(t, asRetry, state.Stored.Deadline.IsZero())
+
+		published := outboxstore.FromMessage("invoices", msg)
+		assert.Equal(t, "invoices", published.Topic)
+		assert.Equal(t, !asRetry, published.OrderingKey == "k", "a broker's message had no envelope")
 
 		clear(msg.Payload)
 		msg.Metadata.Set("changed", "by a middleware")
@@ -86,7 +91,7 @@ func TestB4_AckFinishesAMessageAccordingToItsOutcome(t *testing.T) {
 				test.handle(delivery.FromContext(msg.Context()))
 				msg.Ack()
 
-				s.requireNone(2 * time.Minute)
+				s.requireNone(5 * time.Second)
 				require.Equal(t, test.states, s.States("m"))
 				require.Equal(t, test.inboxRows, s.count("inbox_messages"))
 				require.Zero(t, s.count("inbox_stored WHERE state = 'dead' AND CAST(payload AS TEXT) <> 'payment'"))

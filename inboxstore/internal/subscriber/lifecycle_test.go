@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,8 +15,10 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
@@ -185,6 +188,56 @@ func TestF1_NoMessageStartsDuringAPause(t *testing.T) {
 		s.receive("running").Ack()
 		s.receive("claimed").Ack()
 		s.receive("accepted during the pause").Ack()
+	})
+}
+
+func TestB13_ReplayDoesNotOvertakeAnEarlierMessageOfAnOrderedTopic(t *testing.T) {
+	withSubscription(t, func(t *testing.T, s *subscription) {
+		const topicKey = "all of the topic"
+		s.Postpone(inboxfixture.Message{ID: "earlier", OrderingKey: topicKey}, 20*time.Second)
+		s.Bury(inboxfixture.Message{ID: "replayed", OrderingKey: "k"})
+		_, err := s.Store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+
+		plan := func() broker.InboxPlan { return broker.InboxPlan{TopicKey: topicKey} }
+		s.startInRouter(&broker.Handshake{InboxPlan: plan}, inboxstore.SubscriberConfig{})
+
+		s.requireNone(15 * time.Second)
+		s.receive("earlier").Ack()
+		s.receive("replayed").Ack()
+	})
+}
+
+// closedGate is a throttle that lets no message start.
+type closedGate struct{ claims atomic.Int64 }
+
+func (*closedGate) Pace() storage.ClaimTiming { return storage.ClaimTiming{} }
+
+func (g *closedGate) Claim(context.Context, storage.GateClaim) ([]int64, error) {
+	g.claims.Add(1)
+	return nil, nil
+}
+
+func TestB18_ThrottledSubscriptionClaimsOnlyThroughItsGate(t *testing.T) {
+	withSubscription(t, func(t *testing.T, s *subscription) {
+		s.Accept(inboxfixture.Message{ID: "accepted"})
+		s.Postpone(inboxfixture.Message{ID: "retry"}, time.Millisecond)
+		subscriber, err := inboxstore.NewSubscriber(s.Store, inboxstore.SubscriberConfig{})
+		require.NoError(t, err)
+		defer subscriber.Close()
+		gate := new(closedGate)
+		started := make(chan struct{})
+
+		s.messages, err = backend.Of(subscriber).SubscribeGated(t.Context(), inboxfixture.Consumer, inboxstore.SubscriberConfig{}, started,
+			func(string) storage.Gate { return gate })
+
+		require.NoError(t, err)
+		s.requireNone(time.Second)
+		require.Zero(t, gate.claims.Load())
+
+		close(started)
+		s.requireNone(time.Second)
+		require.Positive(t, gate.claims.Load())
 	})
 }
 
