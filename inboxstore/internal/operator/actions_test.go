@@ -154,7 +154,7 @@ func TestB7_GiveUpStartsWithTheLastPage(t *testing.T) {
 }
 
 func TestB7_ActionWakesTheSubscribers(t *testing.T) {
-	editDead := func(store *inboxstore.Store, ctx context.Context, seqs ...int64) (inboxstore.Changed, error) { //nolint:revive // the signature of a method expression
+	editDead := func(store *inboxstore.Store, ctx context.Context, seqs ...int64) (inboxstore.Changed, error) {
 		return store.EditDead(ctx, seqs[0], inbox.Edit{Payload: []byte("corrected"), By: "ann"})
 	}
 
