@@ -141,6 +141,16 @@ func TestA18_PurgeCountsTheRowsOfEveryChunk(t *testing.T) {
 	})
 }
 
+func TestA18_PurgeWithALimitOfZeroReturns(t *testing.T) {
+	in := inboxfixture.New(t)
+	in.Postpone(inboxfixture.Message{ID: "m"}, time.Hour)
+
+	deleted, err := in.Store.Purge(t.Context(), inboxstore.Retention{Processed: day}, 0)
+
+	require.NoError(t, err)
+	require.Zero(t, deleted)
+}
+
 func TestA18_DeadRetentionAppliesOnlyToTheConsumersInItsScope(t *testing.T) {
 	withInbox(t, func(t *testing.T, in *inboxfixture.Inbox) {
 		in.Bury(inboxfixture.Message{ID: "m"})
@@ -278,7 +288,8 @@ func TestB14_PurgeProtectsTheHookRecordOfACopy(t *testing.T) {
 				purgeAll(t, in, inboxstore.Retention{Processed: day})
 
 				found := in.Find(dead.MessageID)[0]
-				require.Equal(t, outcome, inboxtest.Outcome{Compensated: found.Compensated, Succeeded: found.Succeeded})
+				require.Equal(t, outcome.Compensated, found.Compensated)
+				require.Equal(t, outcome.Succeeded, found.Succeeded)
 			})
 		})
 	}
