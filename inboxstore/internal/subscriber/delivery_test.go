@@ -51,7 +51,7 @@ func TestB12_DeliveryDescribesItsRow(t *testing.T) {
 		clear(msg.Payload)
 		msg.Metadata.Set("changed", "by a middleware")
 		assert.Equal(t, "payment", string(state.Original.Payload))
-		assert.Equal(t, len(msg.Metadata)-1, len(state.Original.Metadata))
+		assert.Len(t, state.Original.Metadata, len(msg.Metadata)-1)
 	})
 }
 

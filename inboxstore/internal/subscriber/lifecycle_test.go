@@ -9,7 +9,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -111,25 +110,18 @@ func TestF3_StartIsLeftOnlyToAHandlerWithTheInboxMiddlewares(t *testing.T) {
 
 func TestA15_LeasedHandlerStartsOnlyWithItsLease(t *testing.T) {
 	for name, test := range map[string]struct {
-		meanwhile func(*subscription, *message.Message)
+		meanwhile func(*subscription)
 		want      inbox.Outcome
 	}{
-		"nothing happens": {meanwhile: func(*subscription, *message.Message) {}, want: inbox.Fresh},
-		"a cancellation":  {meanwhile: func(s *subscription, _ *message.Message) { s.cancel("m") }, want: inbox.Duplicate},
-		"a takeover":      {meanwhile: func(s *subscription, _ *message.Message) { s.takeOver() }, want: inbox.InFlight},
+		"nothing happens": {meanwhile: func(*subscription) {}, want: inbox.Fresh},
+		"a cancellation":  {meanwhile: func(s *subscription) { s.cancel("m") }, want: inbox.Duplicate},
+		"a takeover":      {meanwhile: func(s *subscription) { s.takeOver() }, want: inbox.InFlight},
 		"another delivery processes it": {
-			meanwhile: func(s *subscription, _ *message.Message) {
+			meanwhile: func(s *subscription) {
 				s.takeOver()
 				s.exec(`UPDATE inbox_messages SET state = 'p'`)
 			},
 			want: inbox.Duplicate,
-		},
-		"a middleware acks it early": {
-			meanwhile: func(_ *subscription, msg *message.Message) {
-				msg.Ack()
-				settle()
-			},
-			want: inbox.Fresh,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -138,7 +130,7 @@ func TestA15_LeasedHandlerStartsOnlyWithItsLease(t *testing.T) {
 				s.startLate()
 				msg := s.receive("m")
 				defer msg.Nack()
-				test.meanwhile(s, msg)
+				test.meanwhile(s)
 
 				outcome, err := delivery.StoredOf(msg).Claim.(delivery.LeaseStarter).Start(t.Context())
 
@@ -147,6 +139,22 @@ func TestA15_LeasedHandlerStartsOnlyWithItsLease(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The ack ends the lease, but no handler has seen the message.
+func TestA15_LeasedHandlerStartsAfterAnEarlyAck(t *testing.T) {
+	forEachQueue(t, func(t *testing.T, s *subscription, asRetry bool) {
+		s.store(inboxfixture.Message{ID: "m"}, asRetry)
+		s.startLate()
+		msg := s.receive("m")
+		msg.Ack()
+		settle()
+
+		outcome, err := delivery.StoredOf(msg).Claim.(delivery.LeaseStarter).Start(t.Context())
+
+		require.NoError(t, err)
+		require.Equal(t, inbox.Fresh, outcome)
+	})
 }
 
 func TestB4_AckAfterATakeoverChangesNothing(t *testing.T) {

@@ -173,6 +173,16 @@ func TestB4_FailedRenewalDoesNotExtendALease(t *testing.T) {
 	require.True(t, lease.mayHaveExpired())
 }
 
+func TestB4_RenewalAlsoExtendsTheLeaseOfAMessageThatIsDeliveredLater(t *testing.T) {
+	lease := newLease()
+	tracked := trackedBy(nil, newLease())
+
+	tracked.noteRenewal(nil, time.Now().Add(time.Hour), nil)
+	tracked.track(lease)
+
+	require.False(t, lease.mayHaveExpired())
+}
+
 func TestB4_DeliveryIsTrackedUntilItsResultIsWrittenOrItsLeaseIsLost(t *testing.T) {
 	lease := newLease()
 	source := &skippingSource{err: errors.New("outage")}
