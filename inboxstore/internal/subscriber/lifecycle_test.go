@@ -4,18 +4,20 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/ThreeDotsLabs/watermill/message"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
@@ -108,25 +110,18 @@ func TestF3_StartIsLeftOnlyToAHandlerWithTheInboxMiddlewares(t *testing.T) {
 
 func TestA15_LeasedHandlerStartsOnlyWithItsLease(t *testing.T) {
 	for name, test := range map[string]struct {
-		meanwhile func(*subscription, *message.Message)
+		meanwhile func(*subscription)
 		want      inbox.Outcome
 	}{
-		"nothing happens": {meanwhile: func(*subscription, *message.Message) {}, want: inbox.Fresh},
-		"a cancellation":  {meanwhile: func(s *subscription, _ *message.Message) { s.cancel("m") }, want: inbox.Duplicate},
-		"a takeover":      {meanwhile: func(s *subscription, _ *message.Message) { s.takeOver() }, want: inbox.InFlight},
+		"nothing happens": {meanwhile: func(*subscription) {}, want: inbox.Fresh},
+		"a cancellation":  {meanwhile: func(s *subscription) { s.cancel("m") }, want: inbox.Duplicate},
+		"a takeover":      {meanwhile: func(s *subscription) { s.takeOver() }, want: inbox.InFlight},
 		"another delivery processes it": {
-			meanwhile: func(s *subscription, _ *message.Message) {
+			meanwhile: func(s *subscription) {
 				s.takeOver()
 				s.exec(`UPDATE inbox_messages SET state = 'p'`)
 			},
 			want: inbox.Duplicate,
-		},
-		"a middleware acks it early": {
-			meanwhile: func(_ *subscription, msg *message.Message) {
-				msg.Ack()
-				settle()
-			},
-			want: inbox.Fresh,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -135,7 +130,7 @@ func TestA15_LeasedHandlerStartsOnlyWithItsLease(t *testing.T) {
 				s.startLate()
 				msg := s.receive("m")
 				defer msg.Nack()
-				test.meanwhile(s, msg)
+				test.meanwhile(s)
 
 				outcome, err := delivery.StoredOf(msg).Claim.(delivery.LeaseStarter).Start(t.Context())
 
@@ -144,6 +139,22 @@ func TestA15_LeasedHandlerStartsOnlyWithItsLease(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The ack ends the lease, but no handler has seen the message.
+func TestA15_LeasedHandlerStartsAfterAnEarlyAck(t *testing.T) {
+	forEachQueue(t, func(t *testing.T, s *subscription, asRetry bool) {
+		s.store(inboxfixture.Message{ID: "m"}, asRetry)
+		s.startLate()
+		msg := s.receive("m")
+		msg.Ack()
+		settle()
+
+		outcome, err := delivery.StoredOf(msg).Claim.(delivery.LeaseStarter).Start(t.Context())
+
+		require.NoError(t, err)
+		require.Equal(t, inbox.Fresh, outcome)
+	})
 }
 
 func TestB4_AckAfterATakeoverChangesNothing(t *testing.T) {
@@ -185,6 +196,56 @@ func TestF1_NoMessageStartsDuringAPause(t *testing.T) {
 		s.receive("running").Ack()
 		s.receive("claimed").Ack()
 		s.receive("accepted during the pause").Ack()
+	})
+}
+
+func TestB13_ReplayDoesNotOvertakeAnEarlierMessageOfAnOrderedTopic(t *testing.T) {
+	withSubscription(t, func(t *testing.T, s *subscription) {
+		const topicKey = "all of the topic"
+		s.Postpone(inboxfixture.Message{ID: "earlier", OrderingKey: topicKey}, 20*time.Second)
+		s.Bury(inboxfixture.Message{ID: "replayed", OrderingKey: "k"})
+		_, err := s.Store.ReplayAllDead(t.Context(), inboxstore.DeadFilter{})
+		require.NoError(t, err)
+
+		plan := func() broker.InboxPlan { return broker.InboxPlan{TopicKey: topicKey} }
+		s.startInRouter(&broker.Handshake{InboxPlan: plan}, inboxstore.SubscriberConfig{})
+
+		s.requireNone(15 * time.Second)
+		s.receive("earlier").Ack()
+		s.receive("replayed").Ack()
+	})
+}
+
+// closedGate is a throttle that lets no message start.
+type closedGate struct{ claims atomic.Int64 }
+
+func (*closedGate) Pace() storage.ClaimTiming { return storage.ClaimTiming{} }
+
+func (g *closedGate) Claim(context.Context, storage.GateClaim) ([]int64, error) {
+	g.claims.Add(1)
+	return nil, nil
+}
+
+func TestB18_ThrottledSubscriptionClaimsOnlyThroughItsGate(t *testing.T) {
+	withSubscription(t, func(t *testing.T, s *subscription) {
+		s.Accept(inboxfixture.Message{ID: "accepted"})
+		s.Postpone(inboxfixture.Message{ID: "retry"}, time.Millisecond)
+		subscriber, err := inboxstore.NewSubscriber(s.Store, inboxstore.SubscriberConfig{})
+		require.NoError(t, err)
+		defer subscriber.Close()
+		gate := new(closedGate)
+		started := make(chan struct{})
+
+		s.messages, err = backend.Of(subscriber).SubscribeGated(t.Context(), inboxfixture.Consumer, inboxstore.SubscriberConfig{}, started,
+			func(string) storage.Gate { return gate })
+
+		require.NoError(t, err)
+		s.requireNone(time.Second)
+		require.Zero(t, gate.claims.Load())
+
+		close(started)
+		s.requireNone(time.Second)
+		require.Positive(t, gate.claims.Load())
 	})
 }
 
