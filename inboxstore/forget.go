@@ -52,5 +52,5 @@ func (s *Store) ForgetProcessed(ctx context.Context, consumer string, progress f
 	if err := validateStoreAndConsumer(s.Validate(), consumer); err != nil {
 		return 0, err
 	}
-	return s.forgetting.Forget(ctx, consumer, progress)
+	return s.forgetter.Forget(ctx, consumer, progress)
 }

@@ -36,9 +36,9 @@ const maxOtherConsumers = 100
 func (s *Store) Observe(provider metric.MeterProvider, consumers func() []string) (stop func()) {
 	// Both deferred calls run after the return statement has set stop, and wrap it, so that stop also ends what they
 	// start. NoteRunning makes ForgetProcessed treat the consumers as running. It is skipped for an invalid store,
-	// which has no components. StartAndChainStop starts saving the activity counts.
+	// whose components must not be used. StartAndChainStop starts saving the activity counts.
 	if s.Validate() == nil {
-		defer s.forgetting.NoteRunning(&stop, func() []string { return consumerNames(consumers) })
+		defer s.forgetter.NoteRunning(&stop, func() []string { return consumerNames(consumers) })
 	}
 	defer activity.StartAndChainStop(s.UnitOfWork(), &stop)
 

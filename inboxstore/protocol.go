@@ -15,7 +15,7 @@ import (
 )
 
 // protocol is the [storeapi.Inbox] of a Store. It is a separate type, so that its methods are not part of the
-// store's API. The operations that are not in this file are in the files of their components.
+// store's API. Its other operations are in the files protocol_*.go.
 type protocol struct{ *Store }
 
 func (s *Store) protocol() protocol { return protocol{s} }

@@ -47,10 +47,10 @@ WHERE consumer = ?1 AND message_id = ?2 AND state = ?3;
 -- name: read_lease_left
 SELECT coalesce(max(i.lease_until - CAST(unixepoch('subsec') * 1000000 AS INTEGER)), 0)
 FROM inbox_messages AS i
-WHERE ?1 IS NOT NULL AND i.state = 'l' AND {same_message};
+WHERE ?1 IS NOT NULL AND i.state = 'l' AND {has_id_or_key};
 
 -- Selects the inbox rows of the consumer ?2 that have the message ID ?3, or the tenant ?4 and the key ?5.
--- part: same_message
+-- part: has_id_or_key
 {selective consumer = ?2}
   AND message_id IN (?3, (SELECT k.message_id FROM inbox_messages AS k WHERE k.consumer = ?2 AND k.tenant_id = ?4 AND k.idempotency_key = ?5))
 
@@ -59,7 +59,7 @@ WHERE ?1 IS NOT NULL AND i.state = 'l' AND {same_message};
 -- name: delete_expired_leases
 DELETE FROM inbox_messages
 WHERE ?1 IS NOT NULL AND state = 'l' AND lease_until < CAST(unixepoch('subsec') * 1000000 AS INTEGER)
-  AND {same_message}
+  AND {has_id_or_key}
 RETURNING 1, 0, '';
 
 -- name: is_retry_leased

@@ -222,7 +222,7 @@ func (q IntakeQueue) buildOrigin(ctx context.Context) (rowformat.Origin, error) 
 		in.Hooked = dedup.IsProcessedOrAccepted(row.State)
 
 		if !in.Hooked {
-			in.Hooked, err = q.hooks.HookCommittedUnderFormerName(ctx, in.Consumer, in.Key())
+			in.Hooked, err = q.hooks.CommittedUnderFormerName(ctx, in.Consumer, in.Key())
 			if err != nil {
 				return rowformat.Origin{}, err
 			}

@@ -42,7 +42,7 @@ type Parts struct {
 	Retries   *retries.Transitions
 }
 
-// NewQueue returns the queue.
+// NewQueue returns a [Queue] that loads its statements from files.
 func NewQueue(files *sqlrun.Loader, parts Parts) *Queue {
 	db := files.Load("inbox_accept.sql")
 	return &Queue{

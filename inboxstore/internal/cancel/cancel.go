@@ -48,7 +48,7 @@ type Parts struct {
 	Listeners *wakeup.Listeners
 }
 
-// New returns the canceler.
+// New returns a [Canceler] that loads its statements from files.
 func New(files *sqlrun.Loader, parts Parts) *Canceler {
 	db := files.Load("inbox_cancel.sql")
 	return &Canceler{

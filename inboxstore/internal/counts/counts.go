@@ -32,8 +32,8 @@ type Stored struct {
 	Waiting                int64
 }
 
-// Consumer describes a consumer's stored messages.
-type Consumer struct {
+// OfConsumer describes a consumer's stored messages.
+type OfConsumer struct {
 	Stored
 	OldestAge time.Duration // how long the most overdue message has been due
 }
@@ -45,16 +45,16 @@ func (s *Counter) Count(ctx context.Context, consumer string) (Stored, error) {
 }
 
 // CountAll counts the messages of several consumers, usually with one statement. The result has the order of consumers.
-func (s *Counter) CountAll(ctx context.Context, consumers []string) ([]Consumer, error) {
+func (s *Counter) CountAll(ctx context.Context, consumers []string) ([]OfConsumer, error) {
 	prefetched := prefetchCounts(ctx, s, consumers)
 
-	all := make([]Consumer, len(consumers))
+	all := make([]OfConsumer, len(consumers))
 	for i, consumer := range consumers {
 		counts, age, err := countStored(ctx, prefetched, consumer)
 		if err != nil {
 			return nil, err
 		}
-		all[i] = Consumer{Stored: counts, OldestAge: age}
+		all[i] = OfConsumer{Stored: counts, OldestAge: age}
 	}
 
 	return all, nil

@@ -370,7 +370,7 @@ func (s *Table) TryBeginShared(
 	isGuarded := s.db.Defer(ctx, "block_commit")
 
 	// One locked row delays every message of the transaction, so the wait is limited to sharedTxLockWait.
-	outcomes, err = s.tryBeginBatchWithin(ctx, keys, min(s.LockWait, sharedTxLockWait), delivery.BeginOptions{Firsts: firsts})
+	outcomes, err = s.tryBeginBatchWithin(ctx, keys, min(s.lockWait, sharedTxLockWait), delivery.BeginOptions{Firsts: firsts})
 	if err != nil {
 		return outcomes, unguard, err
 	}
@@ -384,7 +384,7 @@ func (s *Table) TryBeginShared(
 
 // TryBeginBatch is like [Table.TryBegin] for up to [MaxBatch] messages of one consumer. It returns one outcome per key.
 func (s *Table) TryBeginBatch(ctx context.Context, keys []inbox.Key, opts delivery.BeginOptions) ([]inbox.Outcome, error) {
-	return s.tryBeginBatchWithin(ctx, keys, s.LockWait, opts)
+	return s.tryBeginBatchWithin(ctx, keys, s.lockWait, opts)
 }
 
 // MaxBatch is the maximum number of keys in a batch.

@@ -196,7 +196,7 @@ func (s *Table) probeHookRecords(ctx context.Context, keys []inbox.Key) ([]hookR
 	}
 
 	err = s.db.Work().Do(ctx, func(ctx context.Context) error {
-		if err := s.insertBatch(ctx, b, s.LockWait); err != nil {
+		if err := s.insertBatch(ctx, b, s.lockWait); err != nil {
 			return err
 		}
 		if err := s.findConflicts(ctx, b, b.notInserted()); err != nil {

@@ -24,8 +24,8 @@ type Table struct {
 	db                  *sqlrun.Runner
 	sql                 statements
 	records             *record.Table
-	LockWait            time.Duration
-	lockWaitArg         any                    // LockWait as the argument of a statement
+	lockWait            time.Duration
+	lockWaitArg         any                    // lockWait as the argument of a statement
 	searchPath          atomic.Pointer[string] // the last search path that InsertOrRead read, or nil
 	formerNamesWithRows sync.Map               // consumer to former name, while rows with that name remain
 	allFormerNames      sync.Map               // consumer to former name, for dead hooks and intakes; never shrinks
@@ -64,7 +64,7 @@ func (v statementVariants) forKey(key inbox.Key) string {
 	return v.general
 }
 
-// NewTable returns the table. lockWait is how long an insert waits for another delivery.
+// NewTable returns a [Table] that loads its statements from files. lockWait is how long an insert waits for another delivery.
 func NewTable(files *sqlrun.Loader, records *record.Table, lockWait time.Duration) *Table {
 	db := files.Load("inbox_dedup.sql")
 	sql := statements{
@@ -82,7 +82,7 @@ func NewTable(files *sqlrun.Loader, records *record.Table, lockWait time.Duratio
 		canBlockCommits:   db.Has("block_commit"),
 	}
 
-	return &Table{db: db, sql: sql, records: records, LockWait: lockWait, lockWaitArg: inboxtx.LockTimeout(lockWait)}
+	return &Table{db: db, sql: sql, records: records, lockWait: lockWait, lockWaitArg: inboxtx.LockTimeout(lockWait)}
 }
 
 // States of an inbox row, as stored in inbox_messages.
@@ -127,7 +127,7 @@ func (s *Table) Deduplicate(
 	return outcome, left, err
 }
 
-// insertOrFind implements deduplicate, but returns [delivery.ErrRowLocked] after a lock timeout.
+// insertOrFind implements Deduplicate, but returns [delivery.ErrRowLocked] after a lock timeout.
 //
 // Besides the insert, it can delete a conflicting row whose lease has expired, and the new row of a stale retry. For a
 // duplicate, it adds the original message to opts.Firsts.

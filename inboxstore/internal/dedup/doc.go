@@ -6,4 +6,6 @@
 //
 // A message that Accept stored already has its row, and is fenced instead: updated to processed if the delivery's lease
 // is still current.
+//
+// The package also skips the duplicate of a compensated message, so it reads hook records. Package hookrecord writes them.
 package dedup

@@ -25,7 +25,7 @@ func (r *call) applyErasure(ctx context.Context, e inbox.Erasure, c *facts.Messa
 	if plan.locksFailureCount() {
 		// Delete the message's failure count. A handler that fails during the erasure must not store a new error text,
 		// which may contain the erased data. That write waits for this transaction, and sees the erasure.
-		if err := r.failures.LockAndDeleteFailureCount(ctx, c.Consumer, c.ID); err != nil {
+		if err := r.failures.LockAndDeleteCount(ctx, c.Consumer, c.ID); err != nil {
 			return err
 		}
 	}

@@ -42,7 +42,7 @@ type Eraser struct {
 	canceler  *cancel.Canceler
 }
 
-// Parts are the components on which a [Eraser] builds.
+// Parts are the components on which an [Eraser] builds.
 type Parts struct {
 	Locks     *inboxtx.LockLimiter
 	Records   *record.Table
@@ -54,7 +54,7 @@ type Parts struct {
 	Canceler  *cancel.Canceler
 }
 
-// New returns the eraser.
+// New returns an [Eraser] that loads its statements from files.
 func New(files *sqlrun.Loader, parts Parts) *Eraser {
 	db := files.Load("inbox_erase.sql")
 	return &Eraser{

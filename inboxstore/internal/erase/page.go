@@ -248,7 +248,7 @@ func (r *call) applyPlain(ctx context.Context, messages []plannedMessage, refs [
 	return err
 }
 
-// deleteFailureCounts does what LockAndDeleteFailureCount and LockConflictsOf do in applyErasure.
+// deleteFailureCounts does what LockAndDeleteCount and LockConflictsOf do in applyErasure.
 func (r *call) deleteFailureCounts(ctx context.Context, messages []plannedMessage) error {
 	var counts []facts.Ref
 	for _, m := range messages {

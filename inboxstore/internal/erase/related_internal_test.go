@@ -18,7 +18,7 @@ import (
 func TestF5_OnlyARowWithADerivedIDCanBeDeleted(t *testing.T) {
 	const copyID = "m#0123456789ABCDEFGHIJKLMNOP"
 	reusedID := identity.ReusedID(inbox.Key{MessageID: "m", Digest: 1})
-	withUUID := func(r *facts.Row) { r.Uuid = "m" }
+	withUUID := func(r *facts.Row) { r.UUID = "m" }
 	generated := withOrigin(rowformat.Origin{GeneratedID: true, DeliveredID: "m"})
 
 	for name, test := range map[string]struct {

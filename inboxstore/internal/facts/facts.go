@@ -19,7 +19,7 @@ type Reader struct {
 	records *record.Table
 }
 
-// NewReader returns the reader.
+// NewReader returns a [Reader] that loads its statements from files.
 func NewReader(files *sqlrun.Loader, records *record.Table) *Reader {
 	db := files.Load("inbox_facts.sql")
 	return &Reader{db: db, records: records}
@@ -166,7 +166,7 @@ func (rows Rows) Findings(consumer string) []inbox.Finding {
 	return found
 }
 
-// combine implements findings for rows that hold one message per consumer.
+// combine implements Findings for rows that hold one message per consumer.
 func (rows Rows) combine(consumer string) (found []inbox.Finding) {
 	// What the rows say about the message, by consumer.
 	processed := map[string]bool{}

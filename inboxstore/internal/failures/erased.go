@@ -65,7 +65,7 @@ func needsErasureCheck(ctx context.Context, consumer, id string, opts record.Opt
 // The message's own rows cannot serve as the lock, because a running handler holds them. The lock is a failure count
 // under a name that no consumer has.
 func (s *Table) LockConflictsOf(ctx context.Context, consumer, id string) error {
-	return s.LockAndDeleteFailureCount(ctx, ConflictLockName(consumer), id)
+	return s.LockAndDeleteCount(ctx, ConflictLockName(consumer), id)
 }
 
 // ConflictLockName returns the name under which [Table.LockConflictsOf] locks the IDs of a consumer. On MySQL, the name of a
@@ -77,9 +77,9 @@ func ConflictLockName(consumer string) string {
 	return rowformat.RetryQueue(consumer)
 }
 
-// LockAndDeleteFailureCount deletes a failure count, and makes its other writers wait until the transaction ends. A
+// LockAndDeleteCount deletes a failure count, and makes its other writers wait until the transaction ends. A
 // delete locks nothing if there is no count, so an upsert first creates or locks the row.
-func (s *Table) LockAndDeleteFailureCount(ctx context.Context, consumer, id string) error {
+func (s *Table) LockAndDeleteCount(ctx context.Context, consumer, id string) error {
 	const (
 		noTopic         = ""
 		noError         = ""

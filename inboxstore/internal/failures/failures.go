@@ -29,7 +29,7 @@ type Table struct {
 	history *activity.History
 }
 
-// NewTable returns the failure counts.
+// NewTable returns a [Table] that loads its statements from files.
 func NewTable(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, facts *facts.Reader, paused *pauses.Table) *Table {
 	db := files.Load("inbox_failures.sql")
 	return &Table{
@@ -230,7 +230,7 @@ func (s *Table) readCount(ctx context.Context, key inbox.Key) (n int, err error)
 }
 
 // mayHaveBacklogKey reports whether f is the failure of a message that may be part of a paused backlog, which is a row
-// of the retry queue with an ordering key; see [sqlFailures.clearBacklogKey]. A provisional count is no failure yet, so
+// of the retry queue with an ordering key; see [record.Table.ClearBacklogKey]. A provisional count is no failure yet, so
 // it leaves the message in its place.
 func mayHaveBacklogKey(ctx context.Context, f delivery.Failure, opts record.Options) bool {
 	claim := rowclaim.OfMessage(ctx, inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID})

@@ -43,7 +43,7 @@ type Forgetter struct {
 	listWriters string
 }
 
-// New returns the component.
+// New returns a [Forgetter] that loads its statements from files.
 func New(files *sqlrun.Loader, locks *inboxtx.LockLimiter, facts *facts.Reader, retention *retention.Purger, paused *pauses.Table) *Forgetter {
 	db := files.Load("inbox_forget.sql")
 	return &Forgetter{
@@ -268,7 +268,7 @@ func (f *call) readAndLockPage(ctx context.Context, consumer, after string) (pag
 		var state string
 		var at storage.Time
 		var leased int
-		k := retention.ScannedKey{Consumer: consumer}
+		k := inboxtx.ScannedKey{Consumer: consumer}
 		err := scan(&k.MessageID, &state, &at, &leased, &row.storedSeq, &row.originalSeq, &k.Tenant, &k.IdempotencyKey, &k.Digest)
 		if err != nil {
 			return err

@@ -34,7 +34,7 @@ func (s *Table) LockUnusedKey(ctx context.Context, key inbox.Key) error {
 // the consumer's former name counts as a duplicate. In that function's key, Consumer is the hook's name.
 func (s *Table) BeginHook(consumer string) func(context.Context, inbox.Key) (inbox.Outcome, error) {
 	return func(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
-		committedFormerly, err := s.HookCommittedUnderFormerName(ctx, consumer, key)
+		committedFormerly, err := s.CommittedUnderFormerName(ctx, consumer, key)
 		if err != nil {
 			return inbox.Duplicate, err
 		}
@@ -47,8 +47,8 @@ func (s *Table) BeginHook(consumer string) func(context.Context, inbox.Key) (inb
 	}
 }
 
-// HookCommittedUnderFormerName reports whether the dead hook has committed for key under the consumer's former name.
-func (s *Table) HookCommittedUnderFormerName(ctx context.Context, consumer string, key inbox.Key) (bool, error) {
+// CommittedUnderFormerName reports whether the dead hook has committed for key under the consumer's former name.
+func (s *Table) CommittedUnderFormerName(ctx context.Context, consumer string, key inbox.Key) (bool, error) {
 	former := s.dedup.FormerName(consumer)
 	if former == "" {
 		return false, nil
@@ -75,11 +75,11 @@ func (s *Table) RequireRecord(ctx context.Context, key inbox.Key) error {
 	return nil
 }
 
-// HookCommitted reports whether the hook's inbox row exists although Bury's transaction returned an error. The
+// Committed reports whether the hook's inbox row exists although Bury's transaction returned an error. The
 // hook may have committed the transaction itself, or the response to the commit may have been lost. Bury must then
 // treat the message as dead. Otherwise the message would be retried, and its handler could succeed after the hook
 // has already compensated for its failure.
-func (s *Table) HookCommitted(ctx context.Context, key inbox.Key) bool {
+func (s *Table) Committed(ctx context.Context, key inbox.Key) bool {
 	// Bury's transaction may have failed because ctx was canceled, and the check must still run then.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), inboxtx.DetachedTimeout)
 	defer cancel()

@@ -19,7 +19,7 @@ type Table struct {
 	facts   *facts.Reader
 }
 
-// NewTable returns the hook records.
+// NewTable returns a [Table] that loads its statements from files.
 func NewTable(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, facts *facts.Reader) *Table {
 	db := files.Load("inbox_hookrecord.sql")
 	return &Table{db: db, records: records, dedup: dedup, facts: facts}

@@ -22,7 +22,7 @@ type Messages struct {
 	intakes *intake.Rows
 }
 
-// New returns the component.
+// New returns [Messages] that load their statements from files.
 func New(files *sqlrun.Loader, intakes *intake.Rows) *Messages {
 	db := files.Load("inbox_ignored.sql")
 	return &Messages{db: db, intakes: intakes}

@@ -17,7 +17,7 @@ type LockLimiter struct {
 	swapLockTimeout string
 }
 
-// NewLockLimiter returns the limiter.
+// NewLockLimiter returns a [LockLimiter] that loads its statements from files.
 func NewLockLimiter(files *sqlrun.Loader, wait time.Duration) *LockLimiter {
 	db := files.Load("inboxtx.sql")
 	return &LockLimiter{db: db, Wait: wait, swapLockTimeout: db.FirstAvailable("swap_lock_timeout")}

@@ -2,6 +2,7 @@ package inboxtx
 
 import (
 	"context"
+	"database/sql"
 	"strconv"
 	"time"
 
@@ -70,3 +71,21 @@ func Deref(s *string) string {
 
 // Microseconds converts a duration that a statement has returned. A negative one becomes 0.
 func Microseconds(n int64) time.Duration { return time.Duration(max(0, n)) * time.Microsecond }
+
+// ScannedKey receives the columns of an inbox row that identify its message.
+type ScannedKey struct {
+	Consumer, MessageID, Tenant string
+	IdempotencyKey              sql.NullString
+	Digest                      sql.NullInt64
+}
+
+// Key returns the key of the scanned row.
+func (k ScannedKey) Key() inbox.Key {
+	return inbox.Key{
+		Consumer:       k.Consumer,
+		MessageID:      k.MessageID,
+		Tenant:         k.Tenant,
+		IdempotencyKey: k.IdempotencyKey.String,
+		Digest:         k.Digest.Int64,
+	}
+}

@@ -26,7 +26,7 @@ type Rows struct {
 	callers  *delivery.IntakeCallers
 }
 
-// NewRows returns the component.
+// NewRows returns [Rows] that load their statements from files.
 func NewRows(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, failures *failures.Table) *Rows {
 	db := files.Load("inbox_intake.sql")
 	return &Rows{db: db, records: records, dedup: dedup, failures: failures, callers: new(delivery.IntakeCallers)}

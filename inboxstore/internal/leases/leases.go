@@ -19,7 +19,7 @@ type Table struct {
 	dedup *dedup.Table
 }
 
-// NewTable returns the leases.
+// NewTable returns a [Table] that loads its statements from files.
 func NewTable(files *sqlrun.Loader, dedup *dedup.Table) *Table {
 	db := files.Load("inbox_leases.sql")
 	return &Table{db: db, dedup: dedup}

@@ -32,7 +32,7 @@ func (s *Operator) Find(ctx context.Context, l inbox.Lookup) (found []inbox.Find
 		}
 
 		for _, message := range selected {
-			// read returns the rows of all consumers with this ID, and findings keeps those of message.consumer, or
+			// Read returns the rows of all consumers with this ID, and Findings keeps those of message.Consumer, or
 			// all if that is empty.
 			rows, err := s.facts.Read(ctx, message.ID)
 			if err != nil {

@@ -22,7 +22,7 @@ type Operator struct {
 	states    *msgstate.Reader // tells Find why a message is not running
 }
 
-// Parts are the components on which a [Operator] builds.
+// Parts are the components on which an [Operator] builds.
 type Parts struct {
 	Records   *record.Table
 	Dedup     *dedup.Table
@@ -31,7 +31,7 @@ type Parts struct {
 	Retries   *retries.Transitions
 }
 
-// New returns the operator.
+// New returns an [Operator] that loads its statements from files.
 func New(files *sqlrun.Loader, parts Parts) *Operator {
 	db := files.Load("inbox_operator.sql")
 	return &Operator{

@@ -26,7 +26,7 @@ type Keeper struct {
 	lookups   lookupGroups
 }
 
-// New returns the component.
+// New returns a [Keeper] that loads its statements from files.
 func New(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, retries *retries.Transitions, listeners *wakeup.Listeners) *Keeper {
 	db := files.Load("inbox_ordering.sql")
 	return &Keeper{db: db, records: records, dedup: dedup, retries: retries, listeners: listeners}

@@ -20,7 +20,7 @@ const (
 	Dead    = "dead"
 )
 
-// Record is the in-memory form of a row in inbox_stored. A record that transitions.lock returns has no
+// Record is the in-memory form of a row in inbox_stored. A record that [Table.Lock] returns has no
 // payload, topic or ordering key, because changing a message's state does not need them.
 type Record struct {
 	Seq                int64

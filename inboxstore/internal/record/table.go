@@ -20,7 +20,7 @@ type Table struct {
 	db *sqlrun.Runner
 }
 
-// NewTable returns the table.
+// NewTable returns a [Table] that loads its statements from files.
 func NewTable(files *sqlrun.Loader) *Table {
 	db := files.Load("inbox_record.sql")
 	return &Table{db: db}

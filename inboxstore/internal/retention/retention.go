@@ -3,7 +3,6 @@ package retention
 import (
 	"cmp"
 	"context"
-	"database/sql"
 	"fmt"
 	"math"
 	"slices"
@@ -57,7 +56,7 @@ type Purger struct {
 	digests digestBackfill
 }
 
-// NewPurger returns the component.
+// NewPurger returns a [Purger] that loads its statements from files.
 func NewPurger(files *sqlrun.Loader, records *record.Table, dedup *dedup.Table, hooks *hookrecord.Table, retries *retries.Transitions) *Purger {
 	db := files.Load("inbox_retention.sql")
 	s := &Purger{
@@ -205,7 +204,7 @@ func (s *Purger) deleteInboxRows(
 	c *purge.Chunk,
 ) (keys []inbox.Key, successes map[inbox.Key]dedup.HookOutcome, err error) {
 	// DeleteAndScan reads each deleted row into these variables, and then calls collect.
-	var row ScannedKey
+	var row inboxtx.ScannedKey
 	var hadSuccess, hookSkipped bool
 	dest := []any{&row.Consumer, &row.MessageID, &row.Tenant, &row.IdempotencyKey, &row.Digest, &hadSuccess, &hookSkipped}
 
@@ -219,24 +218,6 @@ func (s *Purger) deleteInboxRows(
 
 	_, err = c.DeleteAndScan(ctx, s.db, "purge_inbox_rows", nil, dest, collect)
 	return keys, successes, err
-}
-
-// ScannedKey receives the columns of an inbox row that identify its message.
-type ScannedKey struct {
-	Consumer, MessageID, Tenant string
-	IdempotencyKey              sql.NullString
-	Digest                      sql.NullInt64
-}
-
-// Key returns the key of the scanned row.
-func (k ScannedKey) Key() inbox.Key {
-	return inbox.Key{
-		Consumer:       k.Consumer,
-		MessageID:      k.MessageID,
-		Tenant:         k.Tenant,
-		IdempotencyKey: k.IdempotencyKey.String,
-		Digest:         k.Digest.Int64,
-	}
 }
 
 // DeleteRelated deletes the failure counts, dead rows, stripped rows and retries of messages whose inbox rows the
@@ -364,7 +345,7 @@ func (s *Purger) purgeStripped(ctx context.Context, retention time.Duration, lim
 	return nil
 }
 
-// Now reads the database's clock.
+// Now reads the database's clock, by which package forget measures the age of a pause.
 func (s *Purger) Now(ctx context.Context) (time.Time, error) {
 	// The statement "read_clock" takes no arguments, and returns the Unix time in microseconds.
 	var micros int64

@@ -92,7 +92,7 @@ func (s *Transitions) InsertInboxRows(ctx context.Context, rows []RecordJSON) (i
 // lockPage locks the stored rows with the given numbers, except those with an unexpired lease. It returns the rows
 // for which keep is true, in order of their numbers.
 func (s *Transitions) lockPage(ctx context.Context, seqs []int64, keep func(*record.Record) bool) ([]*record.Record, error) {
-	records, err := s.records.LockAll(ctx, seqs, s.dedup.LockWait)
+	records, err := s.records.LockAll(ctx, seqs, s.lockWait)
 	return slices.DeleteFunc(records, func(r *record.Record) bool { return !keep(r) }), err
 }
 
@@ -199,7 +199,7 @@ func (s *Transitions) Replay(ctx context.Context, seqs []int64) (consumers []str
 	// An accepted message needs its inbox row again. The statement skips a message whose ID or idempotency key already
 	// has one.
 	if len(accepted) > 0 {
-		if _, err := s.db.Exec(ctx, "insert_replayed_inbox_rows", inboxtx.SeqList(accepted...), inboxtx.LockTimeout(s.dedup.LockWait)); err != nil {
+		if _, err := s.db.Exec(ctx, "insert_replayed_inbox_rows", inboxtx.SeqList(accepted...), inboxtx.LockTimeout(s.lockWait)); err != nil {
 			return nil, err
 		}
 	}

@@ -60,10 +60,15 @@ func (s *Transitions) Bury(ctx context.Context, d inbox.Dead, details delivery.D
 	if err != nil {
 		// The hook may have committed the transaction itself, or the response to the commit may have been lost. The
 		// message is then dead despite the error.
-		committed := hook.ran && s.hooks.HookCommitted(ctx, hook.key)
+		committed := hook.ran && s.hooks.Committed(ctx, hook.key)
 		if !committed {
 			return fmt.Errorf("inboxstore: mark message as dead: %w", hook.asHookError(err))
 		}
+	}
+
+	// The subscriber must leave the row unchanged after the ack or nack.
+	if claim != nil {
+		claim.NoteFailureStored()
 	}
 
 	s.listeners.AfterBury(claim, failed)

@@ -73,10 +73,17 @@ func (s *Transitions) Postpone(
 		return 0, 0, inboxtx.Wrap("schedule retry", s.refreshIfAlreadyStored(ctx, opts, err))
 	}
 
-	// Tell this process's subscribers when the retry is due, so that it does not wait for a poll.
-	if wait > 0 {
-		s.listeners.AfterPostpone(claim, r, wait)
+	if wait <= 0 {
+		return attempts, wait, nil
 	}
+
+	// The subscriber must leave the row unchanged after the ack or nack.
+	if claim != nil {
+		claim.NoteFailureStored()
+	}
+
+	// Tell this process's subscribers when the retry is due, so that it does not wait for a poll.
+	s.listeners.AfterPostpone(claim, r, wait)
 
 	return attempts, wait, nil
 }

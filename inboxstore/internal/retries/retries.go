@@ -3,6 +3,7 @@ package retries
 import (
 	"context"
 	"database/sql"
+	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
@@ -32,6 +33,7 @@ type Transitions struct {
 	intakes   *intake.Rows
 	listeners *wakeup.Listeners
 
+	lockWait          time.Duration
 	failOptions       []uow.Option // of Fail's transaction
 	fenceBuryInboxRow string       // deletes the inbox row, in a dialect whose mark_claimed_dead does not
 }
@@ -46,9 +48,11 @@ type Parts struct {
 	Failures  *failures.Table
 	Intakes   *intake.Rows
 	Listeners *wakeup.Listeners
+
+	LockWait time.Duration // how long a transition waits for the lock of a row
 }
 
-// New returns the transitions.
+// New returns [Transitions] that load their statements from files.
 func New(files *sqlrun.Loader, parts Parts) *Transitions {
 	db := files.Load("inbox_retries.sql")
 	s := &Transitions{
@@ -61,6 +65,7 @@ func New(files *sqlrun.Loader, parts Parts) *Transitions {
 		failures:          parts.Failures,
 		intakes:           parts.Intakes,
 		listeners:         parts.Listeners,
+		lockWait:          parts.LockWait,
 		fenceBuryInboxRow: db.FirstAvailable("delete_inbox_row_of_dead"),
 	}
 

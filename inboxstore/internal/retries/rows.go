@@ -65,7 +65,7 @@ func (s *Transitions) replaceContent(ctx context.Context, r *record.Record, cont
 	return err
 }
 
-// insertDeadRow stores a message as dead in the queue of accepted messages. The statement bury inserts a row there, or
+// insertDeadRow stores a message as dead in the queue of accepted messages. UpsertDead inserts a row there, or
 // overwrites that of the same message. insertDeadRow then deletes the message's row in the retry queue, if any.
 //
 // It is used when the application calls Bury itself rather than through the middlewares.

@@ -14,9 +14,9 @@ import (
 // heldLease is the subscriber's state of one delivery. It adds what only the subscriber needs to the claim that it
 // shares with the store's transactions.
 type heldLease struct {
-	// The application sees the value in inbox.Key.Claim, and may log that key as JSON. The tag keeps the lease token
+	// The application sees the value in inbox.Key.Claim, and may log that key with an encoder. The tags keep the lease token
 	// and the message out of such a line.
-	rowclaim.Claim `json:"-"`
+	rowclaim.Claim `json:"-" xml:"-" yaml:"-"`
 
 	queues *Queues
 	state  *delivery.Delivery

@@ -23,7 +23,7 @@ import (
 // where the database has them. A poller also asks at intervals which queues have due rows, with one query for all
 // subscriptions, and wakes only those. Waking a queue makes its engine run a claim.
 
-// watchedQueue is a subscription's queue in a [inboxstore.Store]. It learns of the rows that other processes commit
+// watchedQueue is a subscription's queue in an [inboxstore.Store]. It learns of the rows that other processes commit
 // through notifications and a shared poll.
 type watchedQueue struct {
 	pausableQueue

@@ -57,7 +57,7 @@ type Parts struct {
 	Ordering  *ordering.Keeper
 }
 
-// NewQueues returns the queues.
+// NewQueues returns [Queues] that load their statements from files.
 func NewQueues(files *sqlrun.Loader, parts Parts) *Queues {
 	db := files.Load("inbox_subscriber.sql")
 	return &Queues{

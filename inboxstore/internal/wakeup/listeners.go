@@ -108,7 +108,7 @@ func (ls *Listeners) Wake(consumer string) {
 	ls.wakeRetries(consumer, Waker.WakeUp)
 }
 
-// WakeUnblocked is like wake, after a message has stopped blocking its ordering key. That happens often, so it causes
+// WakeUnblocked is like Wake, after a message has stopped blocking its ordering key. That happens often, so it causes
 // the cheaper claim of [Waker.WakeAtCursors].
 func (ls *Listeners) WakeUnblocked(consumer string) {
 	ls.AcceptedQueue(consumer).WakeAtCursors()
@@ -176,13 +176,10 @@ func (ls *Listeners) findKeyedRetries(ctx context.Context, consumer string) (fou
 // AfterPostpone is called after Postpone has committed a delayed retry. It makes an alarm wake this
 // process's subscribers when the retry is due.
 //
-// If a subscriber has delivered the message, claim is its lease. AfterPostpone then records in claim that the failure
-// is stored, so that the subscriber leaves the row unchanged after the ack or nack. Otherwise AfterPostpone warns if no
+// If a subscriber has delivered the message, claim is its lease. Otherwise AfterPostpone warns if no
 // subscription would receive the retry.
 func (ls *Listeners) AfterPostpone(claim *rowclaim.Claim, r *record.Record, wait time.Duration) {
-	if claim != nil {
-		claim.NoteFailureStored()
-	} else {
+	if claim == nil {
 		ls.warnIfTopicUnsubscribed(r)
 	}
 
@@ -198,12 +195,9 @@ func (ls *Listeners) AfterPostpone(claim *rowclaim.Claim, r *record.Record, wait
 // AfterBury is called after a message was marked as dead. If the message has an ordering key, it wakes
 // the subscribers so that they deliver the next message with that key.
 //
-// Like AfterPostpone, it also records in claim that the failure is stored. For a message that came directly from a
-// broker, it warns instead if no subscription would receive a replay.
+// For a message that came directly from a broker, it also warns if no subscription would receive a replay.
 func (ls *Listeners) AfterBury(claim *rowclaim.Claim, r *record.Record) {
-	if claim != nil {
-		claim.NoteFailureStored()
-	} else if r.Origin.Broker {
+	if claim == nil && r.Origin.Broker {
 		ls.warnIfTopicUnsubscribed(r)
 	}
 	if r.OrderingKey != "" {
