@@ -75,6 +75,12 @@ func TestB7_ReplayProcessesNothingTwiceAndLosesNothing(t *testing.T) {
 			f.Bury(order)
 			f.Process(conflict)
 		}},
+		"its own retry has the ID": {want: []string{"a dead", "retry a accepted"}, setup: func(f fixture) {
+			f.Bury(order)
+			f.exec(`UPDATE inbox_stored SET message_id = 'hidden'`)
+			f.Postpone(order, time.Hour)
+			f.exec(`UPDATE inbox_stored SET message_id = ?`, order.ID)
+		}},
 		"a retry has the ID": {want: []string{reused + " accepted", "retry a accepted"}, setup: func(f fixture) {
 			f.Postpone(conflict, time.Hour)
 			require.NoError(f.t, f.bury(f.t.Context(), order, callers["from the application"]))
@@ -313,4 +319,18 @@ func TestB7_ExpiredDeliveryWhoseIDIsTakenIsGivenUpWithAReason(t *testing.T) {
 
 	require.Equal(t, []string{ident.ReusedID(order.Key()) + " dead"}, f.stored())
 	require.Contains(t, f.column(`SELECT last_error FROM inbox_stored`)[0], "its lease had expired")
+}
+
+func TestD1_UndecodableRetryOfAProcessedMessageIsDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t)
+		f.Postpone(order, time.Second)
+		f.exec(`UPDATE inbox_stored SET metadata = '[1]'`)
+		f.Process(order)
+
+		f.subscribe(t.Context())
+		time.Sleep(5 * time.Second)
+
+		require.Empty(t, f.stored())
+	})
 }

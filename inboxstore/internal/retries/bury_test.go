@@ -142,7 +142,10 @@ func TestA15_BuryInAnotherStoreCleansUpTheHandlersStore(t *testing.T) {
 	lease := handlers.lease(order)
 	handlers.fail(ctx, order, delivery.Details{})
 
-	require.NoError(t, handlers.bury(ctx, order, func(details *delivery.Details) { details.Lease = lease }))
+	require.NoError(t, handlers.bury(ctx, order, func(details *delivery.Details) {
+		details.Lease = lease
+		details.Hook = func(context.Context, inbox.Dead) error { return nil }
+	}))
 
 	require.Empty(t, handlers.inboxRows(consumer))
 	require.Zero(t, handlers.failureCount(order))
