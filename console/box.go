@@ -105,7 +105,7 @@ func (b *box) readDetail(ctx context.Context, seq int64, payload bool) (messageD
 		return messageDetail{}, err
 	}
 
-	d := messageDetail{row: row{Row: m.Row}, Details: m.Details}
+	d := messageDetail{Row: m.Row, Details: m.Details}
 	if d.Queue != "" { // an inbox message
 		d.Metadata = metadataWithoutInternalEntry(d)
 	}

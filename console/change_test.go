@@ -188,7 +188,7 @@ func TestE2_TryNowTriesOnce(t *testing.T) {
 // or give them up.
 func TestE2_FailedMessageOfALeasedConsumerCanBeTriedNow(t *testing.T) {
 	b := onSQLite(t)
-	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", []byte("{}"))}})
+	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Topic: "orders", Message: message.NewMessage("m", []byte("{}"))})
 	require.NoError(t, err)
 	queue := queuetest.Inbox(b.inbox.UnitOfWork(), "billing")
 

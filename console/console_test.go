@@ -39,7 +39,7 @@ func (b *bench) every(t *testing.T) {
 	require.NoError(t, err)
 
 	for id, due := range map[string]time.Time{"accepted": {}, "later": time.Now().Add(time.Hour)} {
-		e := inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, []byte("{}")), DueAt: due}}
+		e := inboxstore.Envelope{Consumer: "billing", Topic: "orders", Message: message.NewMessage(id, []byte("{}")), DueAt: due}
 		_, err = b.inbox.AcceptOwn(t.Context(), e)
 		require.NoError(t, err)
 	}

@@ -55,13 +55,13 @@ var erasureParameters = []string{"id", "tenant", "consumer", "topic", "finished-
 // parseErasure reads the fields of the erase form that select the messages. After an error, the selection is still fit
 // to show in the form.
 func parseErasure(v url.Values) (erasureSelection, error) {
-	e := erasureSelection{Erasure: inbox.Erasure{
+	e := erasureSelection{
 		MessageID:    v.Get("id"),
 		Tenant:       v.Get("tenant"),
 		Consumer:     v.Get("consumer"),
 		Topic:        v.Get("topic"),
 		FinishedOnly: v.Has("finished-only"),
-	}}
+	}
 
 	var err error
 	for _, field := range []struct {

@@ -60,7 +60,7 @@ func (c *console) newContentSearch(asked inbox.Lookup, a Access, deadline time.T
 		return nil, "you have no permission to view them"
 	}
 
-	s := &contentSearch{Budget: operator.Budget{Deadline: deadline}, console: c, typed: asked.MessageID}
+	s := &contentSearch{Deadline: deadline, console: c, typed: asked.MessageID}
 	for _, b := range []*box{c.inbox, c.outbox} {
 		if b == nil {
 			continue

@@ -160,8 +160,7 @@ func (c *console) parseFormOrRespond(w http.ResponseWriter, r *http.Request, a A
 		return true
 	}
 
-	var tooLong *http.MaxBytesError
-	if errors.As(err, &tooLong) {
+	if tooLong, ok := errors.AsType[*http.MaxBytesError](err); ok {
 		why := fmt.Sprintf("The console accepts forms of up to %d MiB. To save a larger payload, run: watermill-inbox inbox|outbox edit NUMBER --payload FILE",
 			tooLong.Limit>>20)
 		c.writeError(w, r, a, http.StatusRequestEntityTooLarge, "Nothing was changed.", why)

@@ -82,8 +82,8 @@ func TestE2_ProcessedReusedRowIsNotTheMessagesState(t *testing.T) {
 func TestF5_ErasePageReportsMessagesWithAnUnknownTenant(t *testing.T) {
 	b := onSQLite(t)
 	for id, tenant := range map[string]string{"known": "acme", "a": "", "b": ""} {
-		details := delivery.Details{UUID: id}
-		details.Broker = true
+		details := delivery.Details{UUID: id,
+			Broker: true}
 		dead := inbox.Dead{Consumer: "billing", MessageID: id, Tenant: tenant, Error: "open breaker"}
 		require.NoError(t, storeapi.InboxOf(b.inbox).Bury(t.Context(), dead, details))
 	}

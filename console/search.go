@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/internal/operator"
-	"github.com/watermill-inbox/watermill-inbox/internal/operator/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/internal/operator/search"
 )
 
@@ -70,8 +69,8 @@ func (c *console) searchablePayload(m search.Message) ([]byte, error) {
 	}
 
 	text, err := c.callPayloadFunc(messageDetail{
-		row:     row{Row: operator.Row{Row: m.Row}},
-		Details: msgrow.Details{Metadata: m.Metadata, Payload: m.Payload},
+		Row:      operator.Row{Row: m.Row},
+		Metadata: m.Metadata, Payload: m.Payload,
 	})
 	if err != nil {
 		return nil, err

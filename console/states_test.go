@@ -26,7 +26,7 @@ import (
 func (b *bench) accept(t *testing.T, id string, due time.Time) {
 	t.Helper()
 	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
-		Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil), DueAt: due},
+		Consumer: "billing", Topic: "orders", Message: message.NewMessage(id, nil), DueAt: due,
 	})
 	require.NoError(t, err)
 }

@@ -39,7 +39,7 @@ func (c *console) summarize(ctx context.Context, consumers []string) ([]summary.
 	// that a misspelled name does not look healthy.
 	for _, name := range consumers {
 		if !slices.ContainsFunc(r.rows, func(row consumerRow) bool { return row.Consumer == name }) {
-			r.rows = append(r.rows, consumerRow{messageCounts: messageCounts{Consumer: name}})
+			r.rows = append(r.rows, consumerRow{Consumer: name})
 		}
 	}
 

@@ -19,6 +19,7 @@ import (
 	"go.uber.org/goleak"
 	_ "modernc.org/sqlite"
 
+	"github.com/lib/pq/pqerror"
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/internal/dberror"
 )
@@ -40,7 +41,7 @@ func TestA7_A19_ClassesOfPostgres(t *testing.T) {
 
 	for want, codes := range classes {
 		for _, code := range codes {
-			for _, err := range []error{&pq.Error{Code: pq.ErrorCode(code)}, &pgconn.PgError{Code: code}} {
+			for _, err := range []error{&pq.Error{Code: pqerror.Code(code)}, &pgconn.PgError{Code: code}} {
 				require.Equal(t, want, dialect.Postgres.Classify(err), "%T %s", err, code)
 				require.Equal(t, want, dialect.Postgres.Classify(fmt.Errorf("wrapped: %w", errors.Join(errors.New("other"), err))), code)
 				require.False(t, dialect.Connection(err), "an answer of the server is no broken connection")

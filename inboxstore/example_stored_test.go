@@ -12,7 +12,6 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // Accept stores a message in the caller's transaction, to be handled later. Accepting the same
@@ -26,7 +25,7 @@ func ExampleStore_Accept() {
 		err := work.Do(context.Background(), func(ctx context.Context) error {
 			results, err := inbox.Accept(ctx, inboxstore.Envelope{
 				Consumer: "billing",
-				Envelope: outboxstore.Envelope{Message: message.NewMessage("order-1", []byte(`{"cents":100}`))},
+				Message:  message.NewMessage("order-1", []byte(`{"cents":100}`)),
 			})
 			if err != nil {
 				return err

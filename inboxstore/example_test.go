@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -25,7 +24,7 @@ func Example() {
 
 	_, err := store.AcceptOwn(ctx, inboxstore.Envelope{
 		Consumer: "billing",
-		Envelope: outboxstore.Envelope{Message: message.NewMessage("order-1", []byte(`{"cents":100}`))},
+		Message:  message.NewMessage("order-1", []byte(`{"cents":100}`)),
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -40,7 +39,7 @@ func TestObserveShowsConsumersThatNobodyHandles(t *testing.T) {
 	db := openMigrated(t)
 	store := inboxstore.New(uow.New(uow.SQL(db), dialect.SQLite))
 	_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{
-		Consumer: "old name", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", nil)},
+		Consumer: "old name", Message: message.NewMessage("m", nil),
 	})
 	require.NoError(t, err)
 

@@ -24,9 +24,9 @@ import (
 // need Joinable, because it already waits for handlers.
 func Joinable(subscriber message.Subscriber, timeout time.Duration) message.Subscriber {
 	return &joinable{
-		Wrapper:   broker.Wrapper{Subscriber: subscriber},
-		timeout:   timeout,
-		closeOnce: sync.OnceValue(subscriber.Close),
+		Subscriber: subscriber,
+		timeout:    timeout,
+		closeOnce:  sync.OnceValue(subscriber.Close),
 	}
 }
 

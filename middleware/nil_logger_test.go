@@ -28,9 +28,9 @@ func TestE12_ChainWithoutLoggerLogsDeadMessagesToSlog(t *testing.T) {
 		var out bytes.Buffer
 		slog.SetDefault(slog.New(slog.NewTextHandler(&out, nil)))
 
-		config := middleware.ChainConfig{Inbox: inboxstore.New(testdb.New(t).Work)}
-		config.Consumer = func(*message.Message) string { return "billing" }
-		config.Logger = logger
+		config := middleware.ChainConfig{Inbox: inboxstore.New(testdb.New(t).Work),
+			Consumer: func(*message.Message) string { return "billing" },
+			Logger:   logger}
 		chain, err := middleware.Chain(config)
 		require.NoError(t, err)
 

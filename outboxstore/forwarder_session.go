@@ -43,7 +43,7 @@ type forwarderSession struct {
 func newSession(ctx context.Context, f *Forwarder) *forwarderSession {
 	cfg := &f.cfg
 	s := &forwarderSession{
-		engineSource:    engineSource{store: f.outbox, keepCompleted: !cfg.DeleteForwarded},
+		store: f.outbox, keepCompleted: !cfg.DeleteForwarded,
 		f:               f,
 		runCtx:          ctx,
 		outageDetector:  outage.NewDetector(cfg.outageConfig()),

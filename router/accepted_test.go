@@ -11,7 +11,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -19,7 +18,7 @@ import (
 func (b *bench) accept(t *testing.T, consumer, id string) {
 	t.Helper()
 	_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
-		Consumer: consumer, Envelope: outboxstore.Envelope{Message: message.NewMessage(id, []byte("{}"))},
+		Consumer: consumer, Message: message.NewMessage(id, []byte("{}")),
 	})
 	require.NoError(t, err)
 }

@@ -424,15 +424,13 @@ func TestCQRSHandlersCanBeAddedConcurrently(t *testing.T) {
 		})
 		require.NoError(t, err)
 
-		adding.Add(1)
-		go func() {
-			defer adding.Done()
+		adding.Go(func() {
 			for j := range handlersEach {
 				if err := processor.AddHandlers(cqrs.NewEventHandler(fmt.Sprint(i, "-", j), s.handle)); err != nil {
 					t.Error(err)
 				}
 			}
-		}()
+		})
 	}
 	adding.Wait()
 

@@ -116,9 +116,7 @@ func TestEncryptedPayloadIsNotStoredInPlaintext(t *testing.T) {
 				messages++
 				_, err := h.Inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
 					Consumer: "payouts",
-					Envelope: outboxstore.Envelope{
-						Message: message.NewMessage("accepted", keys.encrypt([]byte(confidential))),
-					},
+					Message:  message.NewMessage("accepted", keys.encrypt([]byte(confidential))),
 				})
 				require.NoError(t, err)
 			}

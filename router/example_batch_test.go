@@ -9,7 +9,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -26,7 +25,7 @@ func ExampleRouter_AddBatchHandler() {
 	inbox := inboxstore.New(work)
 	for _, id := range []string{"order-1", "order-2", "order-3"} {
 		_, err := inbox.AcceptOwn(ctx, inboxstore.Envelope{
-			Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)},
+			Consumer: "billing", Message: message.NewMessage(id, nil),
 		})
 		if err != nil {
 			panic(err)

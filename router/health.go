@@ -178,8 +178,7 @@ func (e *healthError) Unwrap() error { return e.cause }
 
 // outcomeOf returns the outcome that a result of Live or Ready stands for. Such a result is nil or a healthError.
 func outcomeOf(err error) healthOutcome {
-	var failed *healthError
-	if errors.As(err, &failed) {
+	if failed, ok := errors.AsType[*healthError](err); ok {
 		return failed.outcome
 	}
 	return healthy

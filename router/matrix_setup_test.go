@@ -286,7 +286,7 @@ func (a *application) startChain(
 	handle message.NoPublishHandlerFunc,
 ) (stop func()) {
 	cfg := middleware.ChainConfig{
-		InboxConfig: middleware.InboxConfig{Logger: a.log},
+		Logger:      a.log,
 		Inbox:       store,
 		Outbox:      a.outbox,
 		Retry:       middleware.RetryConfig{Tries: 1},

@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
@@ -38,7 +37,7 @@ func TestE12_RouterWithoutLoggerLogsDeadMessagesToSlog(t *testing.T) {
 
 	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{
 		Consumer: "billing",
-		Envelope: outboxstore.Envelope{Message: message.NewMessage("order-17", nil)},
+		Message:  message.NewMessage("order-17", nil),
 	})
 	require.NoError(t, err)
 

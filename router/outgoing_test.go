@@ -170,12 +170,10 @@ func TestRepublishedMessageDoesNotKeepItsInboxKey(t *testing.T) {
 		})
 
 		_, err := b.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
-			Consumer: "h",
-			Envelope: outboxstore.Envelope{
-				Topic:          "in",
-				Message:        message.NewMessage("1", nil),
-				IdempotencyKey: "inbox key",
-			},
+			Consumer:       "h",
+			Topic:          "in",
+			Message:        message.NewMessage("1", nil),
+			IdempotencyKey: "inbox key",
 		})
 		require.NoError(t, err)
 

@@ -19,7 +19,7 @@ func unreadableDelay() delay.Delay { return delay.Until(time.Unix(time.Now().Uni
 
 // acceptedBy returns the envelope with which the consumer's durable inbox accepts msg.
 func acceptedBy(consumer string, msg *message.Message) inboxstore.Envelope {
-	return inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Topic: "in", Message: msg}}
+	return inboxstore.Envelope{Consumer: consumer, Topic: "in", Message: msg}
 }
 
 // The due time of the message's inbox row must not hide its new delay.

@@ -36,8 +36,8 @@ func TestA12_OrderIsThatOfChain(t *testing.T) {
 
 	chain, err := middleware.Chain(middleware.ChainConfig{
 		Inbox: b.inbox, Outbox: b.outbox, DeadLetterTopic: deadLetter.Topic, DeadLetterPublisher: deadLetter.Publisher,
-		InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "plain" }},
-		Retry:       middleware.RetryConfig{Tries: 1}, // matches the bench's router
+		Consumer: func(*message.Message) string { return "plain" },
+		Retry:    middleware.RetryConfig{Tries: 1}, // matches the bench's router
 	})
 	require.NoError(t, err)
 

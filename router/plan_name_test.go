@@ -17,7 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -148,7 +147,7 @@ func TestB12_InboxSubscribersCanShareAConsumer(t *testing.T) {
 // acceptMessage puts msg into the consumer's durable inbox, under a topic.
 func (b *bench) acceptMessage(t *testing.T, consumer, topic string, msg *message.Message) {
 	t.Helper()
-	envelope := inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Topic: topic, Message: msg}}
+	envelope := inboxstore.Envelope{Consumer: consumer, Topic: topic, Message: msg}
 	_, err := b.inbox.AcceptOwn(t.Context(), envelope)
 	require.NoError(t, err)
 }

@@ -304,7 +304,7 @@ func (c *settingsCell) accept(store *inboxstore.Store, ids ...string) {
 		msg.Metadata.Set("name", "event") // for cqrs
 		envelopes = append(envelopes, inboxstore.Envelope{
 			Consumer: cmp.Or(c.own.Consumer, "billing"),
-			Envelope: outboxstore.Envelope{Message: msg},
+			Message:  msg,
 		})
 	}
 

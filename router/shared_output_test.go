@@ -217,7 +217,7 @@ func TestA4_A21_FailedMessagesShareNothingAfterARestart(t *testing.T) {
 		testutil.Receive(t, "the retry", claimed, testutil.Within(2*time.Hour))
 
 		var sent []*message.Message
-		for _, id := range strings.Fields("first a b") {
+		for id := range strings.FieldsSeq("first a b") {
 			msg := message.NewMessage(id, []byte("{}"))
 			sent = append(sent, msg)
 			in <- msg

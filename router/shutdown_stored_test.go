@@ -11,7 +11,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // slowGiveBack delays the router after its nack of an unhandled message, until the inbox has ended that delivery. The
@@ -103,5 +102,5 @@ func TestA20_NackOfAHandlersOwnSubscriptionStillFails(t *testing.T) {
 }
 
 func billingEnvelope(id string) inboxstore.Envelope {
-	return inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}}
+	return inboxstore.Envelope{Consumer: "billing", Message: message.NewMessage(id, nil)}
 }

@@ -63,9 +63,9 @@ func TestF1_WrappedStoreObeysAPause(t *testing.T) {
 
 func TestB4_WrappedStoreDeliversAnAcceptedMessage(t *testing.T) {
 	b, begun := newWrappedBench(t)
-	envelope := inboxstore.Envelope{Consumer: "billing"}
-	envelope.Topic = "orders"
-	envelope.Message = message.NewMessage("m", nil)
+	envelope := inboxstore.Envelope{Consumer: "billing",
+		Topic:   "orders",
+		Message: message.NewMessage("m", nil)}
 	_, err := b.inbox.AcceptOwn(t.Context(), envelope)
 	require.NoError(t, err)
 

@@ -51,17 +51,15 @@ func (s *subscription) beginDelivery(msg *message.Message) {
 
 	s.position++ // lets the stages restore the order, because Watermill handles each message in a separate goroutine
 	p := delivery.Pipeline{
-		Route: delivery.Route{
-			Handler:           s.handler,
-			Position:          s.position,
-			KnownFromProducer: true, // deliverOrRequeue has filtered out the spurious empty messages
-			FromInbox:         fromInbox,
-		},
-		Undecorated:  true, // the application's subscriber decorators have yet to run
-		HasInbox:     s.plan.hasInbox,
-		Loopback:     s.loopback,
-		BrokerTopic:  s.plan.loopbackTopic,
-		Subscription: s.ctx,
+		Handler:           s.handler,
+		Position:          s.position,
+		KnownFromProducer: true, // deliverOrRequeue has filtered out the spurious empty messages
+		FromInbox:         fromInbox,
+		Undecorated:       true, // the application's subscriber decorators have yet to run
+		HasInbox:          s.plan.hasInbox,
+		Loopback:          s.loopback,
+		BrokerTopic:       s.plan.loopbackTopic,
+		Subscription:      s.ctx,
 	}
 
 	// watermill-sql sends a nacked message again without a new ack deadline. Such a delivery has only the rest of the

@@ -112,7 +112,7 @@ func TestA22_NameAloneDoesNotReorder(t *testing.T) {
 
 	t.Run("opaque wrapper that forwards the name", func(t *testing.T) {
 		b, order, _ := runFailingOnce(t, func(s message.Subscriber) message.Subscriber {
-			return namedOpaque{opaque: opaque{Subscriber: s}, name: "nats.Subscriber"}
+			return namedOpaque{Subscriber: s, name: "nats.Subscriber"}
 		})
 
 		require.Equal(t, []string{"m1", "m2"}, order)
@@ -122,7 +122,7 @@ func TestA22_NameAloneDoesNotReorder(t *testing.T) {
 
 func TestA16_OpaqueWrapperWithTheNameOfWatermillSQLIsReported(t *testing.T) {
 	b := newBench(t, strict())
-	subscriber := namedOpaque{opaque: opaque{Subscriber: make(fake.Subscriber)}, name: "sql.Subscriber"}
+	subscriber := namedOpaque{Subscriber: make(fake.Subscriber), name: "sql.Subscriber"}
 	b.AddConsumerHandler("billing", "orders", subscriber, doNothing)
 
 	require.ErrorContains(t, b.failedStartup(t), "watermill_sql_wrapped")

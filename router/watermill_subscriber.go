@@ -28,7 +28,7 @@ type configuredSubscriber struct {
 
 // withSettings wraps s, so that addSettings adds settings to the handler's spec when the router subscribes.
 func withSettings(s message.Subscriber, addSettings func(*handlerSpec)) *configuredSubscriber {
-	return &configuredSubscriber{Wrapper: broker.Wrapper{Subscriber: s}, addSettings: addSettings}
+	return &configuredSubscriber{Subscriber: s, addSettings: addSettings}
 }
 
 // isConfigured reports whether s itself is a [configuredSubscriber], the wrapper that carries a handler's settings.

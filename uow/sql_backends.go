@@ -50,8 +50,8 @@ func backendOf(native any) pqBackend {
 	}
 
 	return pqBackend{
-		SocketConn: halfopen.SocketConn{Socket: found.Socket},
-		pid:        strconv.Itoa(int(found.PID)),
+		Socket: found.Socket,
+		pid:    strconv.Itoa(int(found.PID)),
 	}
 }
 

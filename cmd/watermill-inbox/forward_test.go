@@ -20,7 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/database"
 	"github.com/watermill-inbox/watermill-inbox/cmd/watermill-inbox/internal/server"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // wait is a generous deadline for expected events, not a timing assertion.
@@ -134,7 +133,7 @@ func (b *safeBuffer) String() string {
 
 // --publish-timeout applies even if it exceeds the publisher's default confirmation timeout.
 func TestForwardWaitsForAConfirmationAsLongAsItIsTold(t *testing.T) {
-	c := server.ForwardConfig{ForwarderConfig: outboxstore.ForwarderConfig{PublishTimeout: time.Hour}}
+	c := server.ForwardConfig{PublishTimeout: time.Hour}
 	require.Equal(t, time.Hour, c.Publisher().ConfirmTimeout)
 	for bad, problem := range map[string]string{
 		"-1s": `--publish-timeout "-1s" is invalid: a duration cannot be negative`,

@@ -67,8 +67,8 @@ func TestF5_ErasureReportsMessagesWithAnUnknownTenant(t *testing.T) {
 	e := migrated(t)
 	e.use(t, func(db *database.DB) {
 		for id, tenant := range map[string]string{"known": "acme", "a": "", "b": ""} {
-			details := delivery.Details{UUID: id}
-			details.Broker = true
+			details := delivery.Details{UUID: id,
+				Broker: true}
 			require.NoError(t, storeapi.InboxOf(db.Inbox).Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: id, Tenant: tenant, Error: "open breaker"}, details))
 		}
 	})

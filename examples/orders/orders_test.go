@@ -181,7 +181,7 @@ func verdict(t *testing.T, out string) map[string]int {
 	t.Helper()
 
 	fields := map[string]int{}
-	for _, field := range strings.Fields(lines(out)[len(lines(out))-1]) {
+	for field := range strings.FieldsSeq(lines(out)[len(lines(out))-1]) {
 		name, value, _ := strings.Cut(field, "=")
 		n, err := strconv.Atoi(value)
 		require.NoError(t, err, out)

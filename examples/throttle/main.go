@@ -24,7 +24,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -196,6 +195,6 @@ func prepare(ctx context.Context, db *sql.DB) error {
 func newPayment(tenant, id string) inboxstore.Envelope {
 	return inboxstore.Envelope{
 		Consumer: "charge",
-		Envelope: outboxstore.Envelope{Tenant: tenant, Message: message.NewMessage(id, nil)},
+		Tenant:   tenant, Message: message.NewMessage(id, nil),
 	}
 }

@@ -15,12 +15,12 @@ import (
 // the returned subscriber fails with the same error.
 func Parallel(s message.Subscriber, n int) (message.Subscriber, error) {
 	if err := checkParallel(s, n); err != nil {
-		return &parallelSubscriber{Wrapper: Wrapper{Subscriber: s}, subscriptions: n, err: err}, err
+		return &parallelSubscriber{Subscriber: s, subscriptions: n, err: err}, err
 	}
 
 	resizable, ok := s.(interface{ WithInFlight(int) message.Subscriber })
 	if !ok {
-		return &parallelSubscriber{Wrapper: Wrapper{Subscriber: s}, subscriptions: n}, nil
+		return &parallelSubscriber{Subscriber: s, subscriptions: n}, nil
 	}
 
 	// Subscribing n times is no substitute, because each subscription would keep the order of its own messages only.
@@ -28,7 +28,7 @@ func Parallel(s message.Subscriber, n int) (message.Subscriber, error) {
 	if !keepsWrapper(s, sized) {
 		err := fmt.Errorf("Parallel would bypass %T, whose WithInFlight returns a type of another package; "+
 			"remove Parallel, and give the handler its own subscriber with InFlight %d", s, n)
-		return &parallelSubscriber{Wrapper: Wrapper{Subscriber: s}, subscriptions: n, err: err}, err
+		return &parallelSubscriber{Subscriber: s, subscriptions: n, err: err}, err
 	}
 
 	return sized, nil

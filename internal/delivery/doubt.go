@@ -104,8 +104,7 @@ func doubtOf(err error, handlerReturnedNil bool) Doubt {
 		return DoubtAborted
 	}
 
-	var doubtful doubtfulError
-	if errors.As(err, &doubtful) {
+	if doubtful, ok := errors.AsType[doubtfulError](err); ok {
 		return doubtful.doubt
 	}
 

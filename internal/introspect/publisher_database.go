@@ -20,8 +20,7 @@ var databasePackages = []string{
 func UsesDatabase(publisher any) bool {
 	v := indirect(reflect.ValueOf(publisher))
 	if v.Kind() == reflect.Struct {
-		for i := range v.NumField() {
-			field := v.Field(i)
+		for _, field := range v.Fields() {
 			if isDatabaseType(field.Type()) {
 				return true
 			}

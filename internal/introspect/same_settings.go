@@ -142,8 +142,8 @@ func isState(t reflect.Type) bool {
 
 // hasMutex reports whether the struct type t has a field with a lock.
 func hasMutex(t reflect.Type) bool {
-	for i := range t.NumField() {
-		field := t.Field(i).Type
+	for declared := range t.Fields() {
+		field := declared.Type
 		if field.Implements(lockerType) || reflect.PointerTo(field).Implements(lockerType) {
 			return true
 		}

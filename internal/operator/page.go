@@ -4,7 +4,6 @@ import (
 	"context"
 	"iter"
 
-	"github.com/watermill-inbox/watermill-inbox/internal/operator/msgrow"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
@@ -109,7 +108,7 @@ func matchingRows[T any](ctx context.Context, s *Search, candidates []T, seqOf f
 
 			s.Searched++
 			if s.OnRead != nil {
-				s.OnRead(Row{Row: msgrow.Row{Seq: seqs[i]}})
+				s.OnRead(Row{Seq: seqs[i]})
 			}
 			i++
 		}

@@ -50,7 +50,7 @@ func (b *Box) Read(ctx context.Context, seq int64, withPayload bool) (m Message,
 func (b *Box) Status(ctx context.Context, seq int64) (Row, error) {
 	rows, err := b.statuses(ctx, []int64{seq})
 	if err != nil {
-		return Row{Row: msgrow.Row{Seq: seq}}, err
+		return Row{Seq: seq}, err
 	}
 
 	err = b.markOutcomes(ctx, rows)

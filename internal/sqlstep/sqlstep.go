@@ -77,7 +77,7 @@ func WithoutSafeUpdates(query string) string {
 func Split(query string) ([]Step, error) {
 	var steps []Step
 	returns := 0
-	for _, text := range strings.Split(query, ";\n") {
+	for text := range strings.SplitSeq(query, ";\n") {
 		step, err := parseStep(strings.TrimSpace(text))
 		if err != nil {
 			return nil, err
@@ -112,7 +112,7 @@ func parseStep(text string) (Step, error) {
 	// Each clause is recognized only at the end of the text, so a step with both must have RETURNING last.
 	if m := matchFinalClause(text, "RETURNING ", returningClause); m != nil {
 		text = strings.TrimSuffix(text, m[0])
-		for _, constant := range strings.Split(m[1], ", ") {
+		for constant := range strings.SplitSeq(m[1], ", ") {
 			s.Row = append(s.Row, strings.Trim(constant, "'"))
 		}
 	}

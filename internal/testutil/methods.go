@@ -65,8 +65,8 @@ func argument(ctx context.Context, of reflect.Type, plain bool) reflect.Value {
 		v.Set(reflect.ValueOf(ctx))
 	case of.Kind() == reflect.Func:
 		v.Set(reflect.MakeFunc(of, func([]reflect.Value) (out []reflect.Value) {
-			for i := range of.NumOut() {
-				out = append(out, reflect.Zero(of.Out(i)))
+			for out0 := range of.Outs() {
+				out = append(out, reflect.Zero(out0))
 			}
 			return out
 		}))

@@ -175,7 +175,7 @@ func parseAbsolute(groups []string, errFormat error) (typedTime, error) {
 	}
 
 	hasZone := saysUTC || offsetSign == "+" || offsetSign == "-"
-	return typedTime{Time: Time{At: at}, isDateOnly: clock == "", lacksZone: !hasZone}, nil
+	return typedTime{At: at, isDateOnly: clock == "", lacksZone: !hasZone}, nil
 }
 
 // parseRelative converts the groups of relativeTime.
@@ -197,8 +197,8 @@ func parseRelative(groups []string, errFormat error) (typedTime, error) {
 
 	isFuture := before == "in" || strings.HasSuffix(before, "+") || after == "from now"
 	if isFuture {
-		return typedTime{Time: Time{Offset: length}}, nil
+		return typedTime{Offset: length}, nil
 	}
 
-	return typedTime{Time: Time{Offset: -length}, lacksDirection: before == "" && after == ""}, nil
+	return typedTime{Offset: -length, lacksDirection: before == "" && after == ""}, nil
 }

@@ -38,7 +38,7 @@ func TestB16_LateTruncationReportSkipsNoRecord(t *testing.T) {
 
 func TestB16_OnlyACommitForADeletedTopicIsStale(t *testing.T) {
 	of := func(cluster string, id byte) *member {
-		return &member{subscription: &subscription{clusterInfo: clusterInfo{clusterID: cluster}}, topicID: topicID{id}}
+		return &member{subscription: &subscription{clusterID: cluster}, topicID: topicID{id}}
 	}
 	m := of("a", 1)
 	require.Equal(t, "cluster a topic 01000000000000000000000000000000", m.commitMetadata())

@@ -14,7 +14,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 )
@@ -83,7 +82,7 @@ func TestMessagesThatTheTestCommits(t *testing.T) {
 	assert.Equal(t, []string{"outbox", "overdue"}, ids(h.Published("in")))
 
 	accept := func(consumer, id string, due time.Time) {
-		_, err := h.Inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{Topic: "in", Message: msg(id), DueAt: due}})
+		_, err := h.Inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: consumer, Topic: "in", Message: msg(id), DueAt: due})
 		require.NoError(t, err)
 	}
 

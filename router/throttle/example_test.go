@@ -14,7 +14,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -39,7 +38,7 @@ func ExampleNewSubscriber() {
 	for _, id := range payments {
 		_, err := inbox.AcceptOwn(ctx, inboxstore.Envelope{
 			Consumer: "charge",
-			Envelope: outboxstore.Envelope{Tenant: "shop-1", Message: message.NewMessage(id, nil)},
+			Tenant:   "shop-1", Message: message.NewMessage(id, nil),
 		})
 		must(err)
 	}

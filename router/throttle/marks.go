@@ -75,7 +75,7 @@ func (m *marks) ensureRange(tenant string) int {
 	// The tenant was one of the others in the preceding range, so it inherits their mark. That range exists,
 	// because the first range is that of "".
 	due := m.ranges[i-1].Others
-	m.ranges = slices.Insert(m.ranges, i, tenantRange{Tenant: tenant, mark: mark{Due: due}, Others: due})
+	m.ranges = slices.Insert(m.ranges, i, tenantRange{Tenant: tenant, Due: due, Others: due})
 
 	return i
 }
@@ -140,7 +140,7 @@ func (m *marks) recordPage(from string, page []tenantEntry, isLast bool, now int
 	}
 
 	if first < end {
-		m.ranges = slices.Replace(m.ranges, first, end, tenantRange{Tenant: from, mark: mark{Due: now}, Others: now})
+		m.ranges = slices.Replace(m.ranges, first, end, tenantRange{Tenant: from, Due: now, Others: now})
 	}
 
 	for _, e := range page {

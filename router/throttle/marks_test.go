@@ -239,8 +239,8 @@ func TestMarksSkipNothingAfterTheLastRangeOfAnArgument(t *testing.T) {
 	for i := range maxRanges {
 		m.ensureRanges(fmt.Sprint(1000 + i))
 	}
-	require.Equal(t, tenantRange{Tenant: "1254", mark: mark{Due: 100}}, m.rangesFrom("")[maxRanges-1])
-	require.Equal(t, tenantRange{Tenant: "1255", mark: mark{Due: 100}, Others: 100}, m.rangesFrom("1000")[maxRanges-1])
+	require.Equal(t, tenantRange{Tenant: "1254", Due: 100}, m.rangesFrom("")[maxRanges-1])
+	require.Equal(t, tenantRange{Tenant: "1255", Due: 100, Others: 100}, m.rangesFrom("1000")[maxRanges-1])
 }
 
 func TestB18_RowBeforeTheMarksIsFoundAndNotOvertaken(t *testing.T) {

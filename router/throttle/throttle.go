@@ -87,7 +87,7 @@ func NewSubscriber(store inboxstore.Acceptor, cfg Config) (message.Subscriber, e
 		return nil, fmt.Errorf("throttle: %w", err)
 	}
 
-	return &subscriber{Wrapper: broker.Wrapper{Subscriber: stored}, cfg: cfg, db: db}, nil
+	return &subscriber{Subscriber: stored, cfg: cfg, db: db}, nil
 }
 
 // subscriber is an inbox subscriber whose claims are made by a [gate] for each queue, which leases only the

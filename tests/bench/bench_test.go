@@ -39,7 +39,7 @@ func TestEveryCaseRuns(t *testing.T) {
 			}
 
 			r := measureCase(t.Context(), b, settings{
-				options: options{rounds: 1, scale: 1, short: true}, servers: s, order: rand.New(rand.NewPCG(1, 1)),
+				rounds: 1, scale: 1, short: true, servers: s, order: rand.New(rand.NewPCG(1, 1)),
 			})
 			require.Empty(t, r.Error)
 			require.Len(t, r.Lines, len(b.lines)-len(r.Omitted))
@@ -99,7 +99,7 @@ func TestReportHasARowForEachLine(t *testing.T) {
 
 // A case that fails, panics or omits a figure reports the error in its result, and its cleanups still run.
 func TestFailureOfOneCase(t *testing.T) {
-	s := settings{options: options{rounds: 2}, order: rand.New(rand.NewPCG(1, 1))}
+	s := settings{rounds: 2, order: rand.New(rand.NewPCG(1, 1))}
 	cleaned := 0
 	for _, fault := range []struct {
 		said string

@@ -13,7 +13,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
@@ -77,7 +76,7 @@ func (durableInbox) sender(ctx context.Context, pool *pgxpool.Pool) (func(...str
 func accept(ctx context.Context, store *inboxstore.Store, to string, ids ...string) error {
 	envelopes := make([]inboxstore.Envelope, len(ids))
 	for i, id := range ids {
-		envelopes[i] = inboxstore.Envelope{Consumer: to, Envelope: outboxstore.Envelope{Message: message.NewMessage(id, payload)}}
+		envelopes[i] = inboxstore.Envelope{Consumer: to, Message: message.NewMessage(id, payload)}
 	}
 	_, err := store.AcceptOwn(ctx, envelopes...)
 	return err

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"runtime"
 	"slices"
@@ -142,9 +143,7 @@ func measureCase(ctx context.Context, b benchmark, s settings) result {
 		for round := range warmUp + rounds {
 			found := figures{}
 			for _, i := range s.order.Perm(len(sides)) {
-				for name, value := range sides[i](t) {
-					found[name] = value
-				}
+				maps.Copy(found, sides[i](t))
 				if t.failed() || ctx.Err() != nil {
 					return
 				}

@@ -153,7 +153,7 @@ func wholeTicks(top float64) (ticks plot.ConstantTicks) {
 
 func sideSeries(i int, points plotter.XYs) (*plotter.Line, *plotter.Scatter) {
 	glyph := sideGlyphs[i%len(sideGlyphs)]
-	return &plotter.Line{XYs: points, LineStyle: draw.LineStyle{Color: glyph.Color, Width: 1.5}}, &plotter.Scatter{XYs: points, GlyphStyle: glyph}
+	return &plotter.Line{XYs: points, Color: glyph.Color, Width: 1.5}, &plotter.Scatter{XYs: points, GlyphStyle: glyph}
 }
 
 // snapshotBand shades the time during which the snapshot is open.

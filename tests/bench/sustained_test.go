@@ -19,8 +19,8 @@ import (
 
 func TestEverySustainedSideRuns(t *testing.T) {
 	s := settings{
-		options: options{sustained: 2 * time.Second},
-		servers: servers{postgres: os.Getenv(services.PostgresVariable), mariadb: os.Getenv(services.MySQLVariable)},
+		sustained: 2 * time.Second,
+		postgres:  os.Getenv(services.PostgresVariable), mariadb: os.Getenv(services.MySQLVariable),
 	}
 
 	if s.postgres == "" || s.mariadb == "" {

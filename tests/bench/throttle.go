@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
 )
@@ -95,9 +94,8 @@ func (c throttled) sides(t *T) []side {
 func (c throttled) fill(t *T, store *inboxstore.Store, n int) {
 	envelopes := make([]inboxstore.Envelope, n)
 	for i := range envelopes {
-		envelopes[i] = inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
-			Tenant: strconv.Itoa(i % c.tenants), Message: message.NewMessage(watermill.NewULID(), payload),
-		}}
+		envelopes[i] = inboxstore.Envelope{Consumer: consumer,
+			Tenant: strconv.Itoa(i % c.tenants), Message: message.NewMessage(watermill.NewULID(), payload)}
 	}
 
 	for chunk := range slices.Chunk(envelopes, 1000) {

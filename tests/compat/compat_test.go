@@ -145,9 +145,8 @@ func requireOpens(t *testing.T, work *uow.UnitOfWork) {
 	published.require(t, append(sent, "dead")...)
 
 	// Idempotency keys survive the upgrade too.
-	results, err := in.AcceptOwn(context.WithoutCancel(t.Context()), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{
-		Topic: "orders", Message: message.NewMessage("another id", nil), Tenant: "acme", IdempotencyKey: "order 7",
-	}})
+	results, err := in.AcceptOwn(context.WithoutCancel(t.Context()), inboxstore.Envelope{Consumer: "billing",
+		Topic: "orders", Message: message.NewMessage("another id", nil), Tenant: "acme", IdempotencyKey: "order 7"})
 	require.NoError(t, err)
 	require.NotEqual(t, inboxstore.Accepted, results[0].Outcome)
 

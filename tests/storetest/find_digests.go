@@ -603,8 +603,8 @@ func erasureReachesTheIntake(t *testing.T, b digestBench) {
 	b.process(t, inIntake)
 
 	m := placed.of("customer")
-	details := delivery.Details{UUID: m.id, Digest: m.key().Digest, NoHook: true}
-	details.Intake = &rowformat.Intake{Consumer: inIntake.Consumer, MessageID: inIntake.MessageID, Retained: true}
+	details := delivery.Details{UUID: m.id, Digest: m.key().Digest, NoHook: true,
+		Intake: &rowformat.Intake{Consumer: inIntake.Consumer, MessageID: inIntake.MessageID, Retained: true}}
 	require.NoError(t, storeapi.InboxOf(b.store).Bury(t.Context(), m.dead(), details))
 
 	_, err := b.store.Erase(t.Context(), inbox.Erasure{Tenant: m.tenant})

@@ -21,7 +21,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -224,7 +223,7 @@ func (s *inboxStatements) deadLetters(t *testing.T) {
 // leases, and handles them. One message is nacked first, and one becomes dead.
 func (s *inboxStatements) stored(t *testing.T) {
 	consumer := hostile + "stored"
-	rich := inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
+	rich := inboxstore.Envelope{Consumer: consumer,
 		Topic:          hostile,
 		Message:        message.NewMessage(hostile, hostileBytes),
 		Tenant:         hostile,
@@ -233,8 +232,7 @@ func (s *inboxStatements) stored(t *testing.T) {
 		ContentType:    hostile,
 		Source:         hostile,
 		OccurredAt:     time.UnixMicro(-1).UTC(),
-		DueAt:          time.UnixMicro(1_700_000_000_123_456).UTC(),
-	}}
+		DueAt:          time.UnixMicro(1_700_000_000_123_456).UTC()}
 	rich.Message.Metadata.Set(hostile, hostile)
 
 	accepted := []inboxstore.Envelope{rich, rich}
@@ -310,7 +308,7 @@ func (s *inboxStatements) stored(t *testing.T) {
 func accept(consumer string, i int) inboxstore.Envelope {
 	return inboxstore.Envelope{
 		Consumer: consumer,
-		Envelope: outboxstore.Envelope{Message: message.NewMessage(fmt.Sprint(i), nil)},
+		Message:  message.NewMessage(fmt.Sprint(i), nil),
 	}
 }
 

@@ -2,6 +2,7 @@ package storetest
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -46,11 +47,9 @@ func (send sender) requireFates(t *testing.T, want []fate, envelopes ...outboxst
 	got, err := send(t.Context(), envelopes...)
 	require.Equal(t, want, got, "error: %v", err)
 
-	for _, f := range want {
-		if f == fateConflict {
-			require.ErrorIs(t, err, outboxstore.ErrConflict)
-			return
-		}
+	if slices.Contains(want, fateConflict) {
+		require.ErrorIs(t, err, outboxstore.ErrConflict)
+		return
 	}
 	require.NoError(t, err)
 }

@@ -160,7 +160,7 @@ func TestA18_B7_C11_PartitionedTables(t *testing.T) {
 				for n := range rows {
 					all = append(all, inboxstore.Envelope{
 						Consumer: "c",
-						Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage(strconv.Itoa(n+1), nil)},
+						Topic:    "t", Message: message.NewMessage(strconv.Itoa(n+1), nil),
 					})
 				}
 

@@ -27,8 +27,8 @@ func failedWithKey(id, orderingKey string) delivery.Postponed {
 // routed returns the context with which a router's handler calls the store.
 func (b *storedBench) routed(ctx context.Context) context.Context {
 	return &delivery.Delivery{
-		Context:  ctx,
-		Pipeline: delivery.Pipeline{Route: delivery.Route{Handler: b}, Subscription: ctx},
+		Context: ctx,
+		Handler: b, Subscription: ctx,
 	}
 }
 

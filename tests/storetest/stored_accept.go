@@ -105,7 +105,7 @@ func acceptedEnvelopeIsReturned(t *testing.T, b *storedBench) {
 
 	bare := inboxstore.Envelope{
 		Consumer: consumer,
-		Envelope: outboxstore.Envelope{Message: message.NewMessage("bare", nil)},
+		Message:  message.NewMessage("bare", nil),
 	}
 	b.accept(t, bare)
 	assert.Equal(t, consumer, b.accept(t, bare)[0].Envelope.Topic, "without a topic it is the consumer's name")

@@ -134,7 +134,7 @@ func historyShowsWhetherAMessageMustRun(t *testing.T, b *storedBench) {
 func historyComparesARowWithoutADigest(t *testing.T, b *storedBench) {
 	store := storeapi.InboxOf(b.StoredStore)
 	dead := inbox.Dead{Consumer: consumer, MessageID: "a", Topic: "in", Payload: []byte("refund"), Error: "failed", Attempts: 1}
-	require.NoError(t, store.Bury(t.Context(), dead, delivery.Details{Origin: rowformat.Origin{Broker: true}, UUID: "a"}))
+	require.NoError(t, store.Bury(t.Context(), dead, delivery.Details{Broker: true, UUID: "a"}))
 
 	b.do(t, b.work.Dialect().Rewrite(`UPDATE inbox_stored SET digest = NULL WHERE seq > 0`))
 

@@ -88,15 +88,16 @@ func withDefaults(dsn string) string {
 
 	// interpolateParams is always overridden, because the library's statements need it. Open saves the application's
 	// value in connector.interpolation, which applies it to the application's statements.
-	completed := dsn + separator + "interpolateParams=true"
+	var completed strings.Builder
+	completed.WriteString(dsn + separator + "interpolateParams=true")
 	for _, parameter := range defaults {
 		isSet := strings.Contains(dsn, "?"+parameter.name+"=") || strings.Contains(dsn, "&"+parameter.name+"=")
 		if !isSet {
-			completed += "&" + parameter.name + "=" + parameter.value
+			completed.WriteString("&" + parameter.name + "=" + parameter.value)
 		}
 	}
 
-	return completed
+	return completed.String()
 }
 
 // Connector wraps a driver connector that you created yourself:

@@ -190,9 +190,9 @@ func (db *DB) beginOnPool(ctx context.Context, opts pgx.TxOptions, observer *amb
 
 	observer.Begin(stricterLevels[opts.IsoLevel])
 	return observedTx{
-		observedExecutor: observedExecutor{target: tx, observerFor: observer.ForCallInTx},
-		fallbackTx:       fallbackTx{tx},
-		beginObserver:    observer,
+		target: tx, observerFor: observer.ForCallInTx,
+		fallbackTx:    fallbackTx{tx},
+		beginObserver: observer,
 	}, nil
 }
 

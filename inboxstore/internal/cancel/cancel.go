@@ -225,8 +225,7 @@ func (s *Canceler) cancelOrReschedule(ctx context.Context, r changeRequest) (res
 		return inbox.ChangeResult{State: stateBefore, Succeeded: true}, nil
 	}
 
-	var late tooLateError
-	if errors.As(err, &late) {
+	if late, ok := errors.AsType[tooLateError](err); ok {
 		return r.unchangedResult(inbox.State(late)), nil
 	}
 

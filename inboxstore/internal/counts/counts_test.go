@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
@@ -38,7 +37,7 @@ func TestF9_StoredCountsTheMessagesThatSpoilARebuild(t *testing.T) {
 
 	_, err = store.AcceptOwn(ctx, inboxstore.Envelope{
 		Consumer: "timeline",
-		Envelope: outboxstore.Envelope{Message: message.NewMessage("pending", nil)},
+		Message:  message.NewMessage("pending", nil),
 	})
 	require.NoError(t, err)
 

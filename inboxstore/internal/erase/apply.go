@@ -56,7 +56,7 @@ func (r *call) applyErasure(ctx context.Context, e inbox.Erasure, c *facts.Messa
 		// The cancellation has left one queued row, seq, and deleted the others. The originals of edits remain too.
 		// Only these rows still need to be erased.
 		rows = slices.DeleteFunc(slices.Clone(rows), func(f *facts.Row) bool { return !f.IsOriginal })
-		rows = append(rows, &facts.Row{RowState: record.Canceled, Finding: inbox.Finding{Seq: seq}})
+		rows = append(rows, &facts.Row{RowState: record.Canceled, Seq: seq})
 	}
 
 	for _, row := range rows {

@@ -3,7 +3,6 @@ package erase
 import (
 	"slices"
 
-	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/facts"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
@@ -41,7 +40,7 @@ func of(consumer string) rowOption {
 func withOrigin(origin rowformat.Origin) rowOption { return func(r *facts.Row) { r.Origin = origin } }
 
 func newRow(table, state, tenant string, options []rowOption) facts.Row {
-	r := facts.Row{Table: table, Queue: testConsumer, RowState: state, Digest: 1, Finding: inbox.Finding{Consumer: testConsumer, Tenant: tenant}}
+	r := facts.Row{Table: table, Queue: testConsumer, RowState: state, Digest: 1, Consumer: testConsumer, Tenant: tenant}
 	for _, option := range options {
 		option(&r)
 	}

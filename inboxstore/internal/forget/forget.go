@@ -382,7 +382,7 @@ func (f *call) readRenames(ctx context.Context) (renames facts.Renames, err erro
 // names to differ by a service prefix, and the record to be older than consumer's rename.
 func (f *call) searchFormerName(ctx context.Context, renames facts.Renames, consumer, former string) (bool, error) {
 	isFormer := func(row forgetRow) bool {
-		return renames.IsRowOfFormerName(consumer, facts.Row{Finding: inbox.Finding{Consumer: former}, RowTime: row.recordedAt})
+		return renames.IsRowOfFormerName(consumer, facts.Row{Consumer: former, RowTime: row.recordedAt})
 	}
 	if !isFormer(forgetRow{}) { // even a row with the zero time does not count, so no page needs reading
 		return false, nil

@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -31,7 +30,7 @@ func commitID(t *testing.T, store *inboxstore.Store, id string) (outcome inbox.O
 // buryCopyOf stores a dead copy of a message, under another ID.
 func buryCopyOf(t *testing.T, store *inboxstore.Store, id string) {
 	t.Helper()
-	details := delivery.Details{UUID: "copy of " + id, Origin: rowformat.Origin{Broker: true, InnerID: id}}
+	details := delivery.Details{UUID: "copy of " + id, Broker: true, InnerID: id}
 	require.NoError(t, storeapi.InboxOf(store).Bury(t.Context(), inbox.Dead{Consumer: "billing", MessageID: details.UUID}, details))
 }
 

@@ -12,7 +12,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/inboxtx"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/pipeline"
@@ -274,15 +273,13 @@ func (d *deliverer) registerDelivery(
 		Digest:         row.Inbox.Digest,
 	}
 	claim := &heldLease{
-		Claim: rowclaim.Claim{
-			Lease:          row.Lease,
-			Store:          d.source.queues.store,
-			Key:            key,
-			InRetryQueue:   rowformat.IsRetryQueue(d.queue),
-			HasOrderingKey: envelope.OrderingKey != "",
-			FailedBefore:   row.Rejections > 0,
-			Acked:          msg.Acked(),
-		},
+		Lease:          row.Lease,
+		Store:          d.source.queues.store,
+		Key:            key,
+		InRetryQueue:   rowformat.IsRetryQueue(d.queue),
+		HasOrderingKey: envelope.OrderingKey != "",
+		FailedBefore:   row.Rejections > 0,
+		Acked:          msg.Acked(),
 		queues:         d.source.queues,
 		mayHaveCrashed: unexplainedClaims(row.Attempt, row.Rejections) > 0,
 	}

@@ -159,7 +159,7 @@ func TestB14_AckedFailureRunsTheDeadHookOnlyWithoutADoubt(t *testing.T) {
 				s.start(inboxstore.SubscriberConfig{})
 				msg := s.receive("m")
 				handler := new(hookedHandler)
-				state := delivery.Begin(msg, delivery.Pipeline{Route: delivery.Route{Handler: handler}})
+				state := delivery.Begin(msg, delivery.Pipeline{Handler: handler})
 
 				state.Stored.Decorated = true
 				if test.swallowed {

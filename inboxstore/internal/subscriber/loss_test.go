@@ -12,7 +12,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/subscriber"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
@@ -33,7 +32,7 @@ func TestEndedLeaseIsLostUnlessItsEndIsExpected(t *testing.T) {
 				ctx := t.Context()
 				_, err := store.AcceptOwn(ctx, inboxstore.Envelope{
 					Consumer: "billing",
-					Envelope: outboxstore.Envelope{Message: message.NewMessage("m1", nil)},
+					Message:  message.NewMessage("m1", nil),
 				})
 				require.NoError(t, err)
 

@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -33,7 +32,7 @@ func TestB4_MessageOfAStoreOnAnotherUnitOfWork(t *testing.T) {
 	other := inboxstore.New(uow.New(uow.SQLX(db), dialect.SQLite))
 
 	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{
-		Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)},
+		Consumer: "billing", Message: message.NewMessage("a", nil),
 	})
 	require.NoError(t, err)
 

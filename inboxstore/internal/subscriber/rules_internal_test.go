@@ -11,7 +11,6 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
@@ -23,7 +22,7 @@ import (
 
 // newLease returns the lease of a delivery that has begun.
 func newLease() *heldLease {
-	return &heldLease{Claim: rowclaim.Claim{Lease: queue.Lease{Seq: 1}}, state: new(delivery.Delivery)}
+	return &heldLease{Lease: queue.Lease{Seq: 1}, state: new(delivery.Delivery)}
 }
 
 func TestA20_OnlyANackOfARunningSubscriptionCountsAsAFailure(t *testing.T) {

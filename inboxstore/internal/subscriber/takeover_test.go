@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/queue"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
@@ -24,7 +23,7 @@ func TestA15_TakeoverCancelsLeasedHandler(t *testing.T) {
 		store := inboxstore.New(work)
 		_, err := store.AcceptOwn(ctx, inboxstore.Envelope{
 			Consumer: "billing",
-			Envelope: outboxstore.Envelope{Message: message.NewMessage("a", nil)},
+			Message:  message.NewMessage("a", nil),
 		})
 		require.NoError(t, err)
 

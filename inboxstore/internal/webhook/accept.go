@@ -77,12 +77,10 @@ func (h *handler) envelopes(request readRequest, events []event) []Envelope {
 	for _, event := range events {
 		for _, consumer := range h.cfg.Consumers {
 			e := Envelope{
-				Consumer: consumer,
-				Envelope: outboxstore.Envelope{
-					Topic:       consumer,
-					Message:     message.NewMessage(event.id, event.body),
-					ContentType: contentType,
-				},
+				Consumer:    consumer,
+				Topic:       consumer,
+				Message:     message.NewMessage(event.id, event.body),
+				ContentType: contentType,
 			}
 			e.Message.SetContext(request.http.Context())
 

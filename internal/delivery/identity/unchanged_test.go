@@ -7,7 +7,6 @@ import (
 	"github.com/stretchr/testify/assert"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 func TestAnotherIdempotencyKeyIsAChange(t *testing.T) {
@@ -15,7 +14,7 @@ func TestAnotherIdempotencyKeyIsAChange(t *testing.T) {
 		msg := message.NewMessage("id", []byte("{}"))
 		msg.Metadata = message.Metadata{"key": key, "trace": trace}
 		return Copy{
-			Origin:  rowformat.Origin{Broker: true},
+			Broker:  true,
 			Key:     inbox.Key{MessageID: "id", IdempotencyKey: key},
 			Message: msg,
 			Failed:  true,

@@ -153,7 +153,7 @@ func TestOrdinaryValuesPass(t *testing.T) {
 		sync.Mutex
 		money
 		ID string
-	}{money: money{cents: 1}}
+	}{cents: 1}
 	aggregate.Lock()
 	defer aggregate.Unlock()
 

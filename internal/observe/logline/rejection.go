@@ -38,7 +38,7 @@ func newRejection(l line, fields watermill.LogFields) rejection {
 		}
 	}
 
-	return rejection{problem: problem{line: l}, subject: strings.Join(subject, " ")}
+	return rejection{line: l, subject: strings.Join(subject, " ")}
 }
 
 // Error returns the rejection on one line, as a dead letter stores it.

@@ -66,7 +66,7 @@ func TestLocatePrefersAWholeWord(t *testing.T) {
 // A match is located by adding the sizes of the folded characters before it.
 func TestLocateAfterAnyCharacter(t *testing.T) {
 	m := Query{Payload: "<X>", IgnoreCase: true}.Matcher()
-	for r := rune(0); r < 0x20000; r++ {
+	for r := range rune(0x20000) {
 		before := "a" + string(r) + "ㅋ" + string(r) + string(r)
 		if found := m.Locate([]byte(before + "<x>")); string(found.Before) != before || string(found.Text) != "<x>" {
 			t.Fatalf("%U: %q", r, found.Text)

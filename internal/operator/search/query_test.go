@@ -31,8 +31,8 @@ func TestE13_PayloadTextIsLiteral(t *testing.T) {
 
 func TestE13_MetadataMatchesAWholeEntry(t *testing.T) {
 	for _, queue := range []string{"", "billing"} {
-		m := Message{Metadata: `{"order":"526","token":"YQ==","empty":"","name":"a\u0026ü"}`}
-		m.Queue = queue
+		m := Message{Metadata: `{"order":"526","token":"YQ==","empty":"","name":"a\u0026ü"}`,
+			Queue: queue}
 
 		for entry, want := range map[string]bool{
 			"order=526": true, "order = 526": true, "token=YQ==": true, "empty=": true, "name=a&ü": true,

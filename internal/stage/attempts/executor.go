@@ -40,7 +40,7 @@ type executor struct {
 // newExecutor identifies the message, and prepares the components for its delivery. It replaces the context
 // of msg, which the caller restores.
 func newExecutor(a *Stage, msg *message.Message) *executor {
-	e := &executor{job: job{Stage: a, msg: msg, record: a.ids.Enter(msg)}}
+	e := &executor{Stage: a, msg: msg, record: a.ids.Enter(msg)}
 	j := &e.job
 
 	// Number and executorOf find the executor through the message's context.

@@ -148,7 +148,7 @@ func (e *executor) afterLostLease(f failedDelivery) error {
 		}
 	}
 
-	return e.applyDisposition(writtenFailure{failedDelivery: f, disposition: disposition{action: nack, backoff: d.backoff}})
+	return e.applyDisposition(writtenFailure{failedDelivery: f, action: nack, backoff: d.backoff})
 }
 
 // isProcessedDespite reports whether the message is processed or skipped although its delivery has ended with the
@@ -200,8 +200,7 @@ func (e *executor) resolveFailedRun(r identity.Record, f failedDelivery) error {
 // resolveFailure stores the outcome of a failure, and carries it out. It returns nil if the delivery can be acked.
 func (e *executor) resolveFailure(r identity.Record, f failedDelivery) error {
 	res, err := e.writer.storeFailure(r, f)
-	var hookErr delivery.DeadHookError
-	if errors.As(err, &hookErr) {
+	if hookErr, ok := errors.AsType[delivery.DeadHookError](err); ok {
 		return e.retryDeadHook(res, hookErr)
 	}
 	if err != nil {

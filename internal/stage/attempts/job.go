@@ -46,7 +46,7 @@ type deliveryPolicy struct {
 // newPolicy returns the application's policy for the message, completed with the defaults and with the ordering
 // that its subscription needs.
 func (j *job) newPolicy() deliveryPolicy {
-	p := deliveryPolicy{Policy: Policy{CountBeforeStart: j.cfg.CountBeforeStart}}
+	p := deliveryPolicy{CountBeforeStart: j.cfg.CountBeforeStart}
 	if j.cfg.Retry != nil {
 		p.Policy, p.crowded = j.cfg.Retry(j.msg)
 	}

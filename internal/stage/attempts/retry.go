@@ -121,8 +121,7 @@ func (c RetryConfig) withBackoff(next message.HandlerFunc) message.HandlerFunc {
 
 			// A delay that the error requests replaces the backoff, which then starts again at Interval.
 			delay := delays.NextBackOff()
-			var requested *backoff.RetryAfterError
-			if errors.As(err, &requested) {
+			if requested, ok := errors.AsType[*backoff.RetryAfterError](err); ok {
 				if c.LongPausesOutside && requested.Duration > delay {
 					return produced, err
 				}

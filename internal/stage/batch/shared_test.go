@@ -145,7 +145,7 @@ var errGoexit = errors.New("the goroutine has ended")
 
 // messages returns a message for each of the space-separated IDs.
 func messages(t *testing.T, ids string) (all []*message.Message) {
-	for _, id := range strings.Fields(ids) {
+	for id := range strings.FieldsSeq(ids) {
 		all = append(all, message.NewMessageWithContext(t.Context(), id, nil))
 	}
 	return all

@@ -72,8 +72,7 @@ func (b *batcher[E]) handleTogether(batch []*member, retries int) (remaining []*
 	}
 
 	// If the batch handler has listed the failed messages, the others are retried together.
-	var batchErr E
-	if errors.As(err, &batchErr) {
+	if batchErr, ok := errors.AsType[E](err); ok {
 		others, failed := t.partitionByFailure(batchErr)
 		if len(failed) > 0 {
 			others = b.handleTogether(b.rerunMiddlewares(others), b.cfg.UnitOfWork.Retries)

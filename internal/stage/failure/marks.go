@@ -18,8 +18,7 @@ func Permanent(err error) error {
 	}
 
 	// Watermill's Retry would drop the mark that is added below if it found a backoff.PermanentError inside.
-	var foreign *backoff.PermanentError
-	if errors.As(err, &foreign) {
+	if _, ok := errors.AsType[*backoff.PermanentError](err); ok {
 		err = hiddenPermanentError{err}
 	}
 	return permanentError{err}
@@ -54,8 +53,7 @@ func (u hiddenPermanentError) As(target any) bool {
 // RetryAfter returns the retry delay that err requests through a [delivery.RetryRequest] or a
 // [backoff.RetryAfterError], or 0 if it requests none.
 func RetryAfter(err error) time.Duration {
-	var asked *backoff.RetryAfterError
-	if errors.As(err, &asked) {
+	if asked, ok := errors.AsType[*backoff.RetryAfterError](err); ok {
 		return asked.Duration
 	}
 	return 0

@@ -50,7 +50,7 @@ func TestChangedIDIsAPermanentError(t *testing.T) {
 
 func TestOnlyAnEmptyMessageOfUnknownOriginIsSpurious(t *testing.T) {
 	fromProducer := message.NewMessage("", nil)
-	delivery.New(fromProducer, delivery.Pipeline{Route: delivery.Route{KnownFromProducer: true}})
+	delivery.New(fromProducer, delivery.Pipeline{KnownFromProducer: true})
 
 	require.True(t, inboxkey.IsSpurious(message.NewMessage("", nil), inbox.Key{}))
 	require.False(t, inboxkey.IsSpurious(message.NewMessage("", nil), key), "a MessageID function has found an ID")

@@ -254,7 +254,7 @@ func TestA15_AcceptedMessageInLeasedMode(t *testing.T) {
 	b := stagetest.NewBench(t)
 	outbox := b.UseOutbox()
 	_, err := b.Store.AcceptOwn(t.Context(), inboxstore.Envelope{
-		Consumer: "consumer", Envelope: outboxstore.Envelope{Topic: "topic", Message: message.NewMessage("m1", nil)},
+		Consumer: "consumer", Topic: "topic", Message: message.NewMessage("m1", nil),
 	})
 	require.NoError(t, err)
 

@@ -22,7 +22,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/stagetest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -64,7 +63,7 @@ func TestB8_SkippedMessageNamesTheOneThatCameFirst(t *testing.T) {
 
 	_, err := b.Store.AcceptOwn(t.Context(), inboxstore.Envelope{
 		Consumer: "consumer",
-		Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage("kept", []byte("{}"))},
+		Topic:    "t", Message: message.NewMessage("kept", []byte("{}")),
 	})
 	require.NoError(t, err)
 	require.NoError(t, stagetest.Call(t, h, "kept"))

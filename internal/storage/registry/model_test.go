@@ -62,16 +62,14 @@ type world struct {
 
 func newWorld(t *testing.T) *world {
 	return &world{
-		t: t,
-		Snapshot: Snapshot{
-			HasInboxRows: map[string]bool{},
-			HasHeartbeat: map[string]bool{},
-			HasSwitched:  map[string]bool{},
-			HasWaiting:   map[string]bool{},
-		},
-		lastUse: map[string]use{},
-		live:    map[string][]use{},
-		owner:   map[string]string{},
+		t:            t,
+		HasInboxRows: map[string]bool{},
+		HasHeartbeat: map[string]bool{},
+		HasSwitched:  map[string]bool{},
+		HasWaiting:   map[string]bool{},
+		lastUse:      map[string]use{},
+		live:         map[string][]use{},
+		owner:        map[string]string{},
 	}
 }
 

@@ -28,9 +28,9 @@ func TestQueueIs(t *testing.T) {
 func TestRecentUses(t *testing.T) {
 	now := time.Now()
 	used := func(name string, ago time.Duration) QueueUse {
-		return QueueUse{Queue: Queue{Name: name, Broker: "b"}, SeenAt: now.Add(-ago)}
+		return QueueUse{Name: name, Broker: "b", SeenAt: now.Add(-ago)}
 	}
-	current := []QueueUse{used("blue", time.Minute), {Queue: Queue{Name: "only in this process", Client: 1}}}
+	current := []QueueUse{used("blue", time.Minute), {Name: "only in this process", Client: 1}}
 
 	t.Run("renews the current queue, and drops an expired one", func(t *testing.T) {
 		earlier := []QueueUse{used("green", time.Minute), used("blue", time.Minute), used("red", 2*time.Hour)}

@@ -17,7 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
 
@@ -48,13 +47,11 @@ func (m Message) Key() inbox.Key {
 // Envelope returns m as an argument of Accept.
 func (m Message) Envelope() inboxstore.Envelope {
 	return inboxstore.Envelope{
-		Consumer: Consumer,
-		Envelope: outboxstore.Envelope{
-			Message:        message.NewMessage(m.ID, []byte(m.Payload)),
-			Tenant:         m.Tenant,
-			IdempotencyKey: m.IdempotencyKey,
-			OrderingKey:    m.OrderingKey,
-		},
+		Consumer:       Consumer,
+		Message:        message.NewMessage(m.ID, []byte(m.Payload)),
+		Tenant:         m.Tenant,
+		IdempotencyKey: m.IdempotencyKey,
+		OrderingKey:    m.OrderingKey,
 	}
 }
 

@@ -11,7 +11,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // Calls is the protocol of a store, with defaults for the arguments that only the stages can supply. Its messages come
@@ -23,7 +22,7 @@ func Protocol(store any) Calls { return Calls{storeapi.InboxOf(store.(storeapi.S
 
 // BrokerDetails returns the details of a broker's message whose key is final.
 func BrokerDetails() delivery.Details {
-	return delivery.Details{Origin: rowformat.Origin{Broker: true, KeyConfirmed: true}, NoHook: true}
+	return delivery.Details{Broker: true, KeyConfirmed: true, NoHook: true}
 }
 
 // Seen calls [dedupapi.Protocol.Seen].

@@ -63,12 +63,13 @@ func pingRedis(ctx context.Context, address string) error {
 
 	answers := bufio.NewReader(connection)
 	for _, words := range commands {
-		request := fmt.Sprintf("*%d\r\n", len(words))
+		var request strings.Builder
+		fmt.Fprintf(&request, "*%d\r\n", len(words))
 		for _, word := range words {
-			request += fmt.Sprintf("$%d\r\n%s\r\n", len(word), word)
+			fmt.Fprintf(&request, "$%d\r\n%s\r\n", len(word), word)
 		}
 
-		if _, err := connection.Write([]byte(request)); err != nil {
+		if _, err := connection.Write([]byte(request.String())); err != nil {
 			return err
 		}
 

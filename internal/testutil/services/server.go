@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"slices"
 	"time"
 )
 
@@ -150,9 +151,9 @@ func (s *Server) end(how func(*process) error) error {
 	}
 
 	var failures []error
-	for i := len(s.running) - 1; i >= 0; i-- {
-		failures = append(failures, how(s.running[i]))
-		s.cpu += s.running[i].cpu()
+	for _, v := range slices.Backward(s.running) {
+		failures = append(failures, how(v))
+		s.cpu += v.cpu()
 	}
 
 	s.running = nil

@@ -59,19 +59,20 @@ func (l *Logger) String() string {
 }
 
 func (l *Logger) write(level, msg string, err error, fields watermill.LogFields) {
-	line := fmt.Sprintf("%s %s", level, msg)
+	var line strings.Builder
+	fmt.Fprintf(&line, "%s %s", level, msg)
 	if err != nil {
-		line += fmt.Sprintf(" err=%q", fmt.Sprint(err)) // watermill-amqp can pass a nil pointer, whose Error method panics
+		fmt.Fprintf(&line, " err=%q", fmt.Sprint(err)) // watermill-amqp can pass a nil pointer, whose Error method panics
 	}
 
 	for k, v := range l.fields.Add(fields) {
-		line += fmt.Sprintf(" %s=%v", k, v)
+		fmt.Fprintf(&line, " %s=%v", k, v)
 	}
 
 	l.sink.mu.Lock()
 	defer l.sink.mu.Unlock()
 
-	l.sink.lines = append(l.sink.lines, line)
+	l.sink.lines = append(l.sink.lines, line.String())
 }
 
 // Error records a line at error level.

@@ -119,7 +119,7 @@ func newSide(b *testing.B, driver string, ambient bool) side {
 
 	require.NoError(b, use(b.Context(), false, true)) // a row to read
 	chain, err := middleware.Chain(middleware.ChainConfig{
-		Inbox: inboxstore.New(f.work), InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "billing" }},
+		Inbox: inboxstore.New(f.work), Consumer: func(*message.Message) string { return "billing" },
 	})
 	require.NoError(b, err)
 

@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // fill takes the only connection of the pool until free is called.
@@ -94,7 +93,7 @@ func TestA15_LeaseIsRenewedWhileThePoolIsFull(t *testing.T) {
 // Another replica would claim the message after its lease.
 func TestB4_StoredLeaseIsRenewedWhileThePoolIsFull(t *testing.T) {
 	onFullPools(t, func(t *testing.T, f *fixture, store *inboxstore.Store) {
-		_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("order", nil)}})
+		_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Message: message.NewMessage("order", nil)})
 		require.NoError(t, err)
 		subscriber, err := inboxstore.NewSubscriber(store, inboxstore.SubscriberConfig{Lease: 2 * time.Second})
 		require.NoError(t, err)

@@ -119,8 +119,7 @@ func TestA14_EveryFieldOfTheConfiguration(t *testing.T) {
 
 // fields returns the field names of a configuration, including those of nested structs.
 func fields(of string, t reflect.Type) (names []string) {
-	for i := range t.NumField() {
-		field := t.Field(i)
+	for field := range t.Fields() {
 		inner := field.Type
 		if inner.Kind() == reflect.Pointer {
 			inner = inner.Elem()

@@ -139,7 +139,7 @@ func TestD5_PublisherCloses(t *testing.T) {
 // D4: validation names all invalid fields in one error, without connecting.
 func TestD4_ConfigurationFaults(t *testing.T) {
 	_, err := rabbitmq.NewPublisher(rabbitmq.PublisherConfig{
-		Config:         wmamqp.Config{Publish: wmamqp.PublishConfig{Transactional: true, Immediate: true}},
+		Publish:        wmamqp.PublishConfig{Transactional: true, Immediate: true},
 		ConfirmTimeout: -1, MaxInFlight: 65536,
 	}, nil)
 
@@ -149,9 +149,9 @@ func TestD4_ConfigurationFaults(t *testing.T) {
 	}
 
 	_, err = rabbitmq.NewSubscriber(rabbitmq.SubscriberConfig{
-		InFlight: -1, CloseTimeout: -time.Second, Config: wmamqp.Config{Connection: wmamqp.ConnectionConfig{
+		InFlight: -1, CloseTimeout: -time.Second, Connection: wmamqp.ConnectionConfig{
 			Reconnect: &wmamqp.ReconnectConfig{}, AmqpConfig: &amqp.Config{Recovery: &amqp.Recovery{}},
-		}},
+		},
 	}, watermill.NopLogger{})
 
 	for _, fault := range []string{"Connection.AmqpURI", "Exchange.GenerateName", "Queue.GenerateName", "InFlight must be between 1 and 65535, got -1", "CloseTimeout must not be negative, got -1s", "Connection.Reconnect", "Connection.AmqpConfig.Recovery"} {

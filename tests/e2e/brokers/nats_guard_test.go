@@ -38,7 +38,7 @@ func guardNATS(logger watermill.LoggerAdapter, create func(watermill.LoggerAdapt
 	if err != nil {
 		return nil, err
 	}
-	g := &natsGuard{Wrapper: traits.Wrapper{Subscriber: subscriber}, shut: sync.OnceFunc(sending.Lock), reopen: sync.OnceFunc(sending.Unlock)}
+	g := &natsGuard{Subscriber: subscriber, shut: sync.OnceFunc(sending.Lock), reopen: sync.OnceFunc(sending.Unlock)}
 	g.ending, g.end = context.WithCancel(context.Background())
 	return g, nil
 }

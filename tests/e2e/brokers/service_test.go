@@ -53,9 +53,7 @@ type service struct {
 func newService(t *testing.T, name string, b broker, ackTimeout time.Duration, inFlight int) *service {
 	s := &service{
 		t: t, name: name, transport: transports[name], log: testlog.New(), runs: map[string][]int{},
-		subscription: subscription{
-			address: b.address, topic: "orders_" + strings.ToLower(watermill.NewULID()), group: billing, ackTimeout: ackTimeout, inFlight: inFlight,
-		},
+		address: b.address, topic: "orders_" + strings.ToLower(watermill.NewULID()), group: billing, ackTimeout: ackTimeout, inFlight: inFlight,
 		before: func(*message.Message) error { return nil },
 	}
 

@@ -94,8 +94,7 @@ func newSQSSubscriber(cfg aws.Config, logger watermill.LoggerAdapter) (message.S
 
 // Set router.Config.Forwarder.Classifier to outboxstore.ClassifierFunc(classifyAWS).
 func classifyAWS(err error) error {
-	var api smithy.APIError
-	if errors.As(err, &api) {
+	if api, ok := errors.AsType[smithy.APIError](err); ok {
 		switch api.ErrorCode() {
 		case "InvalidParameterValue", "InvalidMessageContents", "InvalidParameter", "ParameterValueInvalid":
 			return outboxstore.ErrRejected

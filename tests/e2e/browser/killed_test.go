@@ -82,7 +82,7 @@ func TestE11_KilledServiceIsShown(t *testing.T) {
 	await("1 live")
 	p.firstScreenShows("healthy", "Nothing needs attention")
 
-	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "tickets/" + manyConsumers()[26], Envelope: outboxstore.Envelope{Topic: "tickets", Message: message.NewMessage("m", nil)}})
+	_, err = store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "tickets/" + manyConsumers()[26], Topic: "tickets", Message: message.NewMessage("m", nil)})
 	require.NoError(t, err)
 
 	testutil.EventuallyNoError(t, "a recorded failure and a recent heartbeat", func() error {

@@ -15,7 +15,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
@@ -90,7 +89,7 @@ func (d deployment) work() *uow.UnitOfWork { return uow.New(uow.SQL(d.db), d.dia
 // accept stores a message for the consumer.
 func (d deployment) accept(id string) {
 	d.t.Helper()
-	envelope := inboxstore.Envelope{Consumer: "jobs", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}}
+	envelope := inboxstore.Envelope{Consumer: "jobs", Message: message.NewMessage(id, nil)}
 	_, err := inboxstore.New(d.work()).AcceptOwn(d.t.Context(), envelope)
 	require.NoError(d.t, err)
 }

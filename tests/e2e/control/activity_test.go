@@ -112,7 +112,7 @@ func TestE10_EveryKindOfHandlerIsCounted(t *testing.T) {
 		})
 
 		for _, id := range []string{"stored", "undecodable"} {
-			_, err = in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "plain", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, nil)}})
+			_, err = in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "plain", Topic: "orders", Message: message.NewMessage(id, nil)})
 			require.NoError(t, err)
 		}
 

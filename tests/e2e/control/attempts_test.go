@@ -149,7 +149,7 @@ func TestE10_NoAttemptAfterALostLease(t *testing.T) {
 		require.Equal(t, []string{"1 first"}, attemptTexts(t, s.outbox, "orders", "m"))
 
 		in := s.inbox.(*inboxstore.Store)
-		_, err = in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)}})
+		_, err = in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Topic: "orders", Message: message.NewMessage("m", nil)})
 		require.NoError(t, err)
 		subscriber, err := inboxstore.NewSubscriber(in, inboxstore.SubscriberConfig{})
 		require.NoError(t, err)

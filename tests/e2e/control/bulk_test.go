@@ -24,7 +24,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -58,9 +57,8 @@ func (f bulkFixture) postpone(key inbox.Key, orderingKey string, origin rowforma
 
 // accept stores a message that has failed once.
 func (f bulkFixture) accept(key inbox.Key, orderingKey string) {
-	results, err := f.store.AcceptOwn(f.t.Context(), inboxstore.Envelope{Consumer: key.Consumer, Envelope: outboxstore.Envelope{
-		Topic: "orders", Message: message.NewMessage(key.MessageID, []byte("{}")), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, OrderingKey: orderingKey,
-	}})
+	results, err := f.store.AcceptOwn(f.t.Context(), inboxstore.Envelope{Consumer: key.Consumer,
+		Topic: "orders", Message: message.NewMessage(key.MessageID, []byte("{}")), Tenant: key.Tenant, IdempotencyKey: key.IdempotencyKey, OrderingKey: orderingKey})
 	if err == nil && results[0].Outcome == inboxstore.Accepted {
 		f.exec(fmt.Sprintf("UPDATE inbox_stored SET last_error = 'failed', rejections = 1, attempt = 1 WHERE seq = %d", results[0].Seq))
 	}

@@ -25,8 +25,8 @@ import (
 // buryUnattributed stores a broker's message that has died before a middleware could set its tenant.
 func (f inboxFixture) buryUnattributed(id string) {
 	f.t.Helper()
-	details := delivery.Details{UUID: id}
-	details.Broker = true
+	details := delivery.Details{UUID: id,
+		Broker: true}
 	require.NoError(f.t, storeapi.InboxOf(f.store).Bury(f.t.Context(), inbox.Dead{Consumer: "audit", MessageID: id, Topic: "orders", Error: "undecodable"}, details))
 }
 

@@ -13,7 +13,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // inboxFixture puts one consumer's messages into each state. Their data contains the text secret.
@@ -35,9 +34,8 @@ func (f inboxFixture) key(id string) inbox.Key {
 func (f inboxFixture) envelope(id, orderingKey string, due time.Time) inboxstore.Envelope {
 	msg := message.NewMessage(id, []byte(f.secret))
 	msg.Metadata.Set("email", f.secret)
-	return inboxstore.Envelope{Consumer: f.consumer, Envelope: outboxstore.Envelope{
-		Message: msg, Tenant: f.tenant, IdempotencyKey: "key-" + id, OrderingKey: orderingKey, ContentType: f.secret, Source: f.secret, DueAt: due,
-	}}
+	return inboxstore.Envelope{Consumer: f.consumer,
+		Message: msg, Tenant: f.tenant, IdempotencyKey: "key-" + id, OrderingKey: orderingKey, ContentType: f.secret, Source: f.secret, DueAt: due}
 }
 
 func (f inboxFixture) accept(id, orderingKey string, delay time.Duration) inboxstore.Result {

@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -22,7 +21,7 @@ func TestB5_F3_MessageRescheduledAfterItsClaimDoesNotBlockABrokersMessages(t *te
 
 		var envelopes []inboxstore.Envelope
 		for _, id := range []string{"running", "claimed"} {
-			envelopes = append(envelopes, inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil), OrderingKey: "a"}})
+			envelopes = append(envelopes, inboxstore.Envelope{Consumer: "billing", Message: message.NewMessage(id, nil), OrderingKey: "a"})
 		}
 
 		_, err := a.store.AcceptOwn(t.Context(), envelopes...)

@@ -22,7 +22,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -102,7 +101,7 @@ func (a *orderApp) heal(id string) {
 
 func (a *orderApp) accept(id string, due time.Time) {
 	_, err := a.store.AcceptOwn(a.t.Context(), inboxstore.Envelope{
-		Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil), OrderingKey: id[:1], DueAt: due},
+		Consumer: "billing", Message: message.NewMessage(id, nil), OrderingKey: id[:1], DueAt: due,
 	})
 	require.NoError(a.t, err)
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -26,7 +25,7 @@ func startHung(t *testing.T, s stores) (release func()) {
 	store := inboxstore.New(s.work)
 	log := testlog.New()
 	released := make(chan struct{})
-	_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("job-1", nil)}})
+	_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Message: message.NewMessage("job-1", nil)})
 	require.NoError(t, err)
 
 	_, _, err = inboxtest.Protocol(store).Postpone(t.Context(), delivery.Postponed{Key: inbox.Key{Consumer: "billing", MessageID: "job-2"}, UUID: "job-2", Topic: "orders", Error: "down"},

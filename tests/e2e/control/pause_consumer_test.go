@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 )
@@ -216,7 +215,7 @@ func TestF1_ClaimedMessagesAreReleasedInOrder(t *testing.T) {
 		ids := pauseIDs(5)
 		for _, id := range ids {
 			_, err := s.inbox.(inboxstore.Acceptor).AcceptOwn(t.Context(), inboxstore.Envelope{
-				Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil), OrderingKey: "customer"},
+				Consumer: "billing", Message: message.NewMessage(id, nil), OrderingKey: "customer",
 			})
 			require.NoError(t, err)
 		}

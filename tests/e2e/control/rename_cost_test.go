@@ -101,7 +101,7 @@ func TestA6_LinkingAFormerNameDoesNotScanTheInbox(t *testing.T) {
 				return
 			}
 
-			for _, former := range strings.Fields("purged old shared") {
+			for former := range strings.FieldsSeq("purged old shared") {
 				before := renameCostRead(t, d, "inbox_messages")
 				name(former)
 				require.Less(t, renameCostRead(t, d, "inbox_messages")-before, 100, former)

@@ -19,7 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/fake"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/middleware"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -344,7 +343,7 @@ func TestDeliveryConflictsWithAnAcceptedMessage(t *testing.T) {
 		scheduled := sameID{payload: "scheduled"}
 		_, err := c.operator.AcceptOwn(t.Context(), inboxstore.Envelope{
 			Consumer: "billing",
-			Envelope: outboxstore.Envelope{Message: scheduled.message(), DueAt: time.Now().Add(time.Hour)},
+			Message:  scheduled.message(), DueAt: time.Now().Add(time.Hour),
 		})
 		require.NoError(t, err)
 		c.restart()

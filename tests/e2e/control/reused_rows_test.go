@@ -115,9 +115,9 @@ func TestF5_ErasureCountsMessagesWithAnUnknownTenant(t *testing.T) {
 		f := newInboxFixture(t, s)
 
 		fromBroker := func(id string, confirmed bool) delivery.Details {
-			details := delivery.Details{UUID: id}
-			details.Broker = true
-			details.KeyConfirmed = confirmed
+			details := delivery.Details{UUID: id,
+				Broker:       true,
+				KeyConfirmed: confirmed}
 			return details
 		}
 

@@ -149,7 +149,7 @@ func TestE11_PauseIsNotABacklog(t *testing.T) {
 			d := databases.Fresh(t, engine)
 			s := storesOf(d)
 			_, err := inboxstore.New(s.work).AcceptOwn(t.Context(), inboxstore.Envelope{
-				Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage("m", nil)},
+				Consumer: "billing", Topic: "orders", Message: message.NewMessage("m", nil),
 			})
 			require.NoError(t, err)
 

@@ -52,7 +52,7 @@ var inboxOperations = []operation{
 	{"inbox: skip the duplicates of a compensated message", func(ctx context.Context, f *fixture) {
 		key := f.key()
 		hook := func(context.Context, inbox.Dead) error { return nil }
-		details := delivery.Details{Origin: rowformat.Origin{Broker: true, KeyConfirmed: true}, Hook: hook}
+		details := delivery.Details{Broker: true, KeyConfirmed: true, Hook: hook}
 		check(storeapi.InboxOf(f.in).Bury(ctx, dead(key), details))
 
 		duplicate := message.NewMessageWithContext(ctx, key.MessageID, nil)
@@ -395,7 +395,7 @@ func dead(key inbox.Key) inbox.Dead {
 }
 
 // unconfirmed describes a broker's message whose idempotency key the inbox stage has not confirmed.
-var unconfirmed = delivery.Details{Origin: rowformat.Origin{Broker: true}}
+var unconfirmed = delivery.Details{Broker: true}
 
 func (f *fixture) postponeUnconfirmed(ctx context.Context, key inbox.Key, orderingKey string) {
 	_, _, err := storeapi.InboxOf(f.in).Postpone(ctx, postponed(key, orderingKey), func(int) time.Duration { return time.Hour }, unconfirmed)

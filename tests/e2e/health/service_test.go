@@ -20,7 +20,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/premigrated"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 	"github.com/watermill-inbox/watermill-inbox/uow/mysqluow"
 	"github.com/watermill-inbox/watermill-inbox/uow/pgxuow"
@@ -136,7 +135,7 @@ func newService(t *testing.T, driver string, poolSize int) *service {
 }
 
 func (s *service) accept(t *testing.T, id string) {
-	_, err := s.producer.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "jobs", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, []byte("{}"))}})
+	_, err := s.producer.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "jobs", Message: message.NewMessage(id, []byte("{}"))})
 	require.NoError(t, err)
 }
 

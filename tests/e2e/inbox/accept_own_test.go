@@ -14,7 +14,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -51,7 +50,7 @@ func withPaymentProducer(t *testing.T, test func(*testing.T, paymentProducer)) {
 
 func paymentEnvelope() inboxstore.Envelope {
 	msg := message.NewMessage("payment-1", []byte("10 EUR"))
-	return inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: msg}}
+	return inboxstore.Envelope{Consumer: "billing", Message: msg}
 }
 
 func (p paymentProducer) accept(ctx context.Context) acceptReply {

@@ -117,7 +117,7 @@ func TestIdleRouterHoldsNoPayloads(t *testing.T) {
 					})
 
 				for i := 0; c.stored && i < messages; i++ {
-					_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: broker.message(fmt.Sprint(i))}})
+					_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Message: broker.message(fmt.Sprint(i))})
 					require.NoError(t, err)
 				}
 

@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/tests/e2e/internal/fixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -95,7 +94,7 @@ func TestA16_StoredMessageWithoutJoinerNamesTheFix(t *testing.T) {
 // runStored runs a handler for one message that comes from the inbox table.
 func (s *joinedSite) runStored(t *testing.T, cfg router.SubscriberConfig) {
 	_, err := inboxstore.New(uow.New(uow.SQLX(s.db), dialect.Postgres)).AcceptOwn(t.Context(),
-		inboxstore.Envelope{Consumer: "joined", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(fixture.ID(0), nil)}})
+		inboxstore.Envelope{Consumer: "joined", Topic: "orders", Message: message.NewMessage(fixture.ID(0), nil)})
 	require.NoError(t, err)
 
 	s.run(t, router.Config{}, func(r *router.Router, _ message.Subscriber) {

@@ -87,7 +87,7 @@ func (f *outputFixture) handler(fn message.HandlerFunc) func(ids string) map[str
 		var all sync.WaitGroup
 		var mu sync.Mutex
 		failed := map[string]error{}
-		for _, id := range strings.Fields("gate " + ids) {
+		for id := range strings.FieldsSeq("gate " + ids) {
 			msg := message.NewMessage(id, nil)
 			if id[0] == 'c' {
 				msg.Metadata.Set(deliveries.CorrelationKey, id)

@@ -159,7 +159,7 @@ func pick[T any](t *rapid.T, options ...T) T {
 
 func drawSequence(t *rapid.T) *sequence {
 	coin := func() bool { return rapid.Bool().Draw(t, "coin") }
-	s := &sequence{config: config{
+	s := &sequence{
 		Subscriber: pick(t, "unordered", "ordered", "ordered", "ordered", "amqp", "log", "inbox"),
 		Parallel:   coin(), Suspends: coin(), OrderingKey: coin(),
 		Mode:     pick(t, "transactional", "leased", "shared", "batch"),
@@ -167,8 +167,7 @@ func drawSequence(t *rapid.T) *sequence {
 		IDSource: pick(t, "UUID", "UUID", "MessageID", "decorator"),
 		Tenants:  coin(), NewMetadata: coin(),
 		OnDead: coin(), IdempotencyKey: coin(), FixedConsumer: coin(),
-		Recurring: pick(t, false, false, false, true),
-	}}
+		Recurring: pick(t, false, false, false, true)}
 
 	s.OrderingKey = s.OrderingKey && s.Subscriber != "unordered"
 	s.FixedConsumer = s.FixedConsumer || s.Subscriber == "inbox"

@@ -95,7 +95,7 @@ func redeliverDeadToChain(t *testing.T, application ...message.HandlerMiddleware
 	s := newService(t, kafkatest.New(t, 1))
 
 	chain, err := middleware.Chain(middleware.ChainConfig{
-		Inbox: s.store, InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }, Logger: s.log},
+		Inbox: s.store, Consumer: func(*message.Message) string { return "c" }, Logger: s.log,
 		Application: application,
 	})
 	require.NoError(t, err)

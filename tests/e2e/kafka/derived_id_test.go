@@ -38,7 +38,7 @@ func withID(s message.Subscriber, id func(*message.Message) string) message.Subs
 
 // runChain is like [service.run], on Watermill's router.
 func (s *service) runChain(subscriber message.Subscriber, id func(*message.Message) string) (stop func()) {
-	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: s.store, InboxConfig: middleware.InboxConfig{MessageID: id, Logger: s.log}})
+	chain, err := middleware.Chain(middleware.ChainConfig{Inbox: s.store, MessageID: id, Logger: s.log})
 	require.NoError(s.t, err)
 	r, err := message.NewRouter(message.RouterConfig{}, s.log)
 	require.NoError(s.t, err)

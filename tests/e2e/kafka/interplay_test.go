@@ -350,7 +350,7 @@ func TestB16_ChainKeepsTheOrderOfAKey(t *testing.T) {
 
 	s := newService(t, kafkatest.New(t, 1))
 	chain, err := middleware.Chain(middleware.ChainConfig{
-		Inbox: s.store, InboxConfig: middleware.InboxConfig{Consumer: func(*message.Message) string { return "c" }, Logger: s.log},
+		Inbox: s.store, Consumer: func(*message.Message) string { return "c" }, Logger: s.log,
 		Retry: middleware.RetryConfig{Tries: 1}, Policy: middleware.RetryPolicy{Aside: true, Pauses: []time.Duration{time.Hour}},
 	})
 	require.NoError(t, err)

@@ -120,7 +120,7 @@ func (m *crashMachine) store(t *rapid.T) {
 
 	switch {
 	case r.onlyWaited:
-		paused := delivery.Details{Origin: rowformat.Origin{Broker: true}, Queueing: delivery.BehindOptions{AlwaysStore: true}}
+		paused := delivery.Details{Broker: true, Queueing: delivery.BehindOptions{AlwaysStore: true}}
 		_, _, err = storeapi.InboxOf(m.db.inbox).Behind(t.Context(), p, paused)
 	case m.retries:
 		r.attempts = 1
@@ -129,7 +129,7 @@ func (m *crashMachine) store(t *rapid.T) {
 		_, _, err = inboxtest.Protocol(m.db.inbox).Postpone(t.Context(), p, func(int) time.Duration { return time.Hour })
 	default:
 		_, err = m.db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{
-			Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(r.id, nil), OrderingKey: r.key},
+			Consumer: "billing", Message: message.NewMessage(r.id, nil), OrderingKey: r.key,
 		})
 	}
 	require.NoError(t, err)

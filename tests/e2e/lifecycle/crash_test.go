@@ -22,7 +22,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 )
 
@@ -62,7 +61,7 @@ func TestB17_MessageThatKillsItsProcessBecomesDead(t *testing.T) {
 					require.NoError(t, err)
 					_, _, err = inboxtest.Protocol(db.inbox).Postpone(t.Context(), p, func(int) time.Duration { return time.Microsecond })
 				} else {
-					_, err = db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}})
+					_, err = db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Message: message.NewMessage(id, nil)})
 				}
 				require.NoError(t, err)
 			}
@@ -103,7 +102,7 @@ func TestB17_SlowFailureIsNoCrash(t *testing.T) {
 	t.Parallel()
 
 	db := newDatabase(databases.Fresh(t, "sqlite"))
-	_, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage("m", nil)}})
+	_, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Message: message.NewMessage("m", nil)})
 	require.NoError(t, err)
 
 	// A finished row has no count, so a trigger records each one.
@@ -138,7 +137,7 @@ func TestB17_HungMessageAfterCrashesBlocksNoHealthyMessage(t *testing.T) {
 
 	db := newDatabase(databases.Fresh(t, "sqlite"))
 	accept := func(id string) {
-		_, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, nil)}})
+		_, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Message: message.NewMessage(id, nil)})
 		require.NoError(t, err)
 	}
 

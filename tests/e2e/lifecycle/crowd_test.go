@@ -163,9 +163,8 @@ func TestB4_ProcessedRetryBesideManyKeysUnblocksItsKey(t *testing.T) {
 			require.NoError(t, err)
 
 			for _, id := range []string{"y1", "z1"} {
-				_, err = db.inbox.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{
-					Topic: "orders", Message: message.NewMessage(id, nil), OrderingKey: id[:1],
-				}})
+				_, err = db.inbox.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "billing",
+					Topic: "orders", Message: message.NewMessage(id, nil), OrderingKey: id[:1]})
 				require.NoError(t, err)
 			}
 

@@ -305,13 +305,12 @@ func (p flawedProgram) startRouter(messageID func(*message.Message) string, deco
 
 func (p flawedProgram) startChain(messageID func(*message.Message) string) error {
 	cfg := middleware.ChainConfig{
-		InboxConfig: middleware.InboxConfig{MessageID: messageID, Logger: p.logger},
-		Inbox:       p.inbox, OnDead: p.refund, Application: []message.HandlerMiddleware{p.middleware},
+		MessageID: messageID, Logger: p.logger,
+		Inbox: p.inbox, OnDead: p.refund, Application: []message.HandlerMiddleware{p.middleware},
 		Retry:  middleware.RetryConfig{Tries: p.cfg.Tries, Interval: time.Microsecond},
 		Policy: middleware.RetryPolicy{Pauses: flawedBackoff, Aside: true},
-	}
 
-	cfg.Consumer = func(*message.Message) string { return flawedConsumer }
+		Consumer: func(*message.Message) string { return flawedConsumer }}
 	if p.cfg.OrderingKey {
 		cfg.Policy.OrderingKey = chainOrderingKey
 	}

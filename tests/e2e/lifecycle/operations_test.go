@@ -205,10 +205,9 @@ func (m *machine) accept(r *record, due time.Time) call {
 }
 
 func (m *machine) envelope(r *record, due time.Time) inboxstore.Envelope {
-	return inboxstore.Envelope{Consumer: m.cfg.consumer(r.topic), Envelope: outboxstore.Envelope{
+	return inboxstore.Envelope{Consumer: m.cfg.consumer(r.topic),
 		Topic: r.topic, Message: r.forAccept(m.sys.storesEncoded()), Tenant: r.tenant, IdempotencyKey: r.body.key(), OrderingKey: r.order,
-		DueAt: due,
-	}}
+		DueAt: due}
 }
 
 func (m *machine) drawFault(t *rapid.T) fault {

@@ -37,9 +37,9 @@ func TestB14_RejectedDuplicatesMatchModel(t *testing.T) {
 				require.NoError(t, db.clear())
 
 				m := &rejectMachine{
-					rejectModel: rejectModel{dead: map[string]string{}, refunds: map[string]string{}, counts: counts},
-					sys:         newSystem(&config{}, db),
-					subscriber:  pick(t, router.SubscriberConfig{}, router.SubscriberConfig{Batch: 4}, router.SubscriberConfig{Mode: router.Leased}),
+					dead: map[string]string{}, refunds: map[string]string{}, counts: counts,
+					sys:        newSystem(&config{}, db),
+					subscriber: pick(t, router.SubscriberConfig{}, router.SubscriberConfig{Batch: 4}, router.SubscriberConfig{Mode: router.Leased}),
 				}
 
 				t.Logf("batch %d, mode %v", m.subscriber.Batch, m.subscriber.Mode)

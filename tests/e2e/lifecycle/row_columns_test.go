@@ -41,7 +41,7 @@ func (db *database) onlyRow(t *testing.T) storedColumns {
 // acceptOrder accepts the message "order" for the consumer "billing".
 func (db *database) acceptOrder(t *testing.T, payload string) inboxstore.Result {
 	msg := message.NewMessage("order", []byte(payload))
-	results, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: msg}})
+	results, err := db.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "billing", Message: msg})
 	require.NoError(t, err)
 	return results[0]
 }

@@ -9,7 +9,6 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 )
 
 // intakeStep is an operation with its arguments. It does nothing if no message is in a suitable state.
@@ -97,13 +96,13 @@ func (s *intakeSystem) fanOut(step intakeStep) error {
 
 // accept stores a new ID directly, as a webhook does.
 func (s *intakeSystem) accept(step intakeStep) error {
-	c := command{source: viaAccept, id: step.command.id, commandContent: commandContent{payload: "{}"}}
+	c := command{source: viaAccept, id: step.command.id, payload: "{}"}
 	if s.row(throttledConsumer, c.id) != nil {
 		return nil
 	}
 	s.note("%q", c)
 	s.store(s.described(c))
-	_, err := s.db.inbox.AcceptOwn(s.ctx, inboxstore.Envelope{Consumer: throttledConsumer, Envelope: outboxstore.Envelope{Message: c.message()}})
+	_, err := s.db.inbox.AcceptOwn(s.ctx, inboxstore.Envelope{Consumer: throttledConsumer, Message: c.message()})
 	return err
 }
 

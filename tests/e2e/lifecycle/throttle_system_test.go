@@ -71,7 +71,7 @@ type throttleReplica struct {
 
 // runThrottled runs a sequence on an empty database. It returns the violations, with the history.
 func runThrottled(ctx context.Context, db *harness.Database, cfg throttleConfig, steps ...throttleStep) (err error) {
-	s := &throttleSystem{throttleModel: throttleModel{cfg: cfg}, ctx: ctx, db: sqlx.NewDb(db.DB, db.Engine), log: testlog.New(), erasures: map[string]int{}}
+	s := &throttleSystem{cfg: cfg, ctx: ctx, db: sqlx.NewDb(db.DB, db.Engine), log: testlog.New(), erasures: map[string]int{}}
 	for range cfg.Replicas {
 		r := &throttleReplica{inbox: inboxstore.New(uow.New(db.Beginner, db.Dialect)), stop: func() error { return nil }}
 		err = errors.Join(err, s.launch(r))

@@ -47,7 +47,7 @@ func TestA28_MiddlewaresSeeOnlyTheTruth(t *testing.T) {
 // The outage opens the breaker, and the audit's failure opens it again. It then rejects the immediate retry.
 func TestA28_OpenBreakerHidesNoFailureAfterTheCommit(t *testing.T) {
 	s := sequence{
-		config: config{Stack: []string{"CircuitBreaker", "Timeout", "audit"}, Key: "none", Ordering: "none", Tries: 2},
+		Stack: []string{"CircuitBreaker", "Timeout", "audit"}, Key: "none", Ordering: "none", Tries: 2,
 		steps: []step{
 			{op: storeDown},
 			{op: send, quirk: "unauditable", duration: 15 * time.Second},

@@ -82,8 +82,8 @@ func newRouter(app *application, s *inboxstore.Store, source message.Subscriber)
 
 func newChain(app *application, s *inboxstore.Store, source message.Subscriber) (testutil.Router, error) {
 	cfg := middleware.ChainConfig{
-		InboxConfig: middleware.InboxConfig{IdempotencyKey: app.idempotencyKey(), Logger: watermill.NopLogger{}},
-		Inbox:       s, Application: app.observedStack(),
+		IdempotencyKey: app.idempotencyKey(), Logger: watermill.NopLogger{},
+		Inbox: s, Application: app.observedStack(),
 		Retry:  middleware.RetryConfig{Tries: app.Tries},
 		Policy: middleware.RetryPolicy{Pauses: backoff, Aside: app.Ordering != "topic"},
 	}

@@ -129,7 +129,7 @@ func TestA14_CommandLine(t *testing.T) {
 	require.NotContains(t, remedy, "SELECT")
 
 	_, script, _ := strings.Cut(remedy, "GRANT OPTION: ")
-	for _, grant := range strings.Split(strings.TrimSuffix(script, ";"), "; ") {
+	for grant := range strings.SplitSeq(strings.TrimSuffix(script, ";"), "; ") {
 		exec(grant)
 	}
 

@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
 	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
@@ -32,7 +31,7 @@ func buryWithHook(v variant, hook delivery.DeadHook) step {
 		dead.Tenant = e.Tenant
 		dead.Payload = e.Message.Payload
 
-		details := delivery.Details{Origin: rowformat.Origin{Broker: true, KeyConfirmed: true}, Hook: hook}
+		details := delivery.Details{Broker: true, KeyConfirmed: true, Hook: hook}
 		require.NoError(s, storeapi.InboxOf(s.in).Bury(ctx, dead, details))
 	}
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -33,7 +32,7 @@ func openInbox(t *testing.T, set string) (*sql.DB, *uow.UnitOfWork, *inboxstore.
 }
 
 func accepted(id string) inboxstore.Envelope {
-	return inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Message: message.NewMessage(id, []byte("payload of "+id))}}
+	return inboxstore.Envelope{Consumer: "billing", Message: message.NewMessage(id, []byte("payload of "+id))}
 }
 
 func died(id, key string) inbox.Dead {

@@ -4,6 +4,7 @@ package outbox_test
 
 import (
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
@@ -51,12 +52,7 @@ func TestC5_D6_RowsOfOtherPrograms(t *testing.T) {
 
 			published := func(id string) func() bool {
 				return func() bool {
-					for _, seen := range broker.IDs() {
-						if seen == id {
-							return true
-						}
-					}
-					return false
+					return slices.Contains(broker.IDs(), id)
 				}
 			}
 

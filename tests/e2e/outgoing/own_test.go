@@ -131,10 +131,10 @@ func TestA10_ChainRejectsAnOwnID(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			suite.OnFakeClock(t, func(t *testing.T, s *service) {
 				chain, err := middleware.Chain(middleware.ChainConfig{
-					InboxConfig: middleware.InboxConfig{Logger: s.log},
-					Inbox:       s.inbox,
-					Outbox:      s.outbox,
-					Policy:      middleware.RetryPolicy{MaxAttempts: 1},
+					Logger: s.log,
+					Inbox:  s.inbox,
+					Outbox: s.outbox,
+					Policy: middleware.RetryPolicy{MaxAttempts: 1},
 				})
 				require.NoError(t, err)
 

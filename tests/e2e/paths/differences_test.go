@@ -39,7 +39,7 @@ type difference struct {
 
 var differences = []difference{
 	{
-		scope: scope{paths: acceptedQueue},
+		paths: acceptedQueue,
 		rule: "A waiting or retrying message reserves its ID and idempotency key, so its duplicates are skipped. " +
 			"On other paths, a duplicate can run instead.",
 		reason: "Accept must report duplicates immediately. " +
@@ -51,7 +51,7 @@ var differences = []difference{
 		},
 	},
 	{
-		scope: scope{paths: acceptedQueue},
+		paths: acceptedQueue,
 		rule: "The message keeps its idempotency key, even after an edit. " +
 			"On other paths, the key is computed again.",
 		reason: "The key belongs to the envelope, and the handler has no function that computes it.",
@@ -61,7 +61,7 @@ var differences = []difference{
 		},
 	},
 	{
-		scope: scope{paths: acceptedQueue},
+		paths: acceptedQueue,
 		rule: "`HandleTimeout` cancels the handler. " +
 			"Other paths have a time limit only if the subscriber cancels deliveries at an ack deadline.",
 		reason: "No broker times out these messages. A retry must have as much time as its first delivery.",
@@ -70,7 +70,7 @@ var differences = []difference{
 		},
 	},
 	{
-		scope: scope{paths: "retried, replayed, " + acceptedQueue},
+		paths: "retried, replayed, " + acceptedQueue,
 		rule: "If the dead-letter topic or a poison queue takes the message, it also becomes dead, and " +
 			"**the dead hook runs**. On other paths, the inbox keeps nothing.",
 		reason: "The inbox has taken responsibility for the message, and released programs compensate each of its " +
@@ -84,34 +84,34 @@ var differences = []difference{
 		},
 	},
 	{
-		scope: scope{paths: "retried, replayed, " + acceptedQueue},
+		paths: "retried, replayed, " + acceptedQueue,
 		rule: "If a middleware swallows the error, the message becomes dead without the hook, even if its run " +
 			"had no effect or you accept `handler_error_swallowed`.",
 		reason:  "The inbox has taken responsibility for the message, so it does not delete it unprocessed.",
 		changes: map[string]outcome{"A28 swallowed error is accepted": {states: "a dead"}},
 	},
 	{
-		scope: scope{paths: "retried, replayed"},
+		paths: "retried, replayed",
 		rule: "If a middleware drops a message that it passed on earlier, the message becomes dead without the " +
 			"hook.",
 		reason:  "A deduplicating middleware would otherwise lose the message.",
 		changes: map[string]outcome{"A28 middleware drops the message": {seen: "a dead"}},
 	},
 	{
-		scope: scope{paths: acceptedQueue},
+		paths: acceptedQueue,
 		rule: "If a middleware drops a new message, `Find` reports it as processed. " +
 			"As on every path, a duplicate can still run.",
 		reason:  "The stored row needs a final state.",
 		changes: map[string]outcome{"A28 middleware drops the message": {seen: "a processed"}},
 	},
 	{
-		scope:   scope{paths: "retried, blocked, replayed, " + acceptedQueue},
+		paths:   "retried, blocked, replayed, " + acceptedQueue,
 		rule:    "The message lacks the context values of transports other than Kafka.",
 		reason:  "A context cannot be stored.",
 		changes: map[string]outcome{"B12 context value": {seen: "<nil>"}},
 	},
 	{
-		scope: scope{paths: brokers},
+		paths: brokers,
 		rule: "A delivery that stalls before its handler can still run after a redelivery has failed or become " +
 			"dead, like any duplicate. On other paths, it has lost its lease.",
 		reason: "The inbox cannot tell a stalled delivery from a producer's resend.",
@@ -120,14 +120,14 @@ var differences = []difference{
 		},
 	},
 	{
-		scope: scope{paths: brokers},
+		paths: brokers,
 		rule: "With `CountBeforeStart`, a failure after a crash counts no further attempt if it comes sooner than " +
 			"the schedule allows.",
 		reason:  "The inbox cannot tell a crash from a running duplicate, and duplicates must not use up the attempts.",
 		changes: map[string]outcome{"B6 B17 failure after a counted crash": {seen: "a retrying(1)"}},
 	},
 	{
-		scope:  scope{paths: "accepted"},
+		paths:  "accepted",
 		rule:   "Metadata must be text, and nil and empty payloads are not distinguished.",
 		reason: "The row has no delivery header, so the driver decides.",
 		changes: map[string]outcome{
@@ -136,7 +136,7 @@ var differences = []difference{
 		},
 	},
 	{
-		scope:  scope{paths: "intake"},
+		paths:  "intake",
 		rule:   "Immediate retries are off.",
 		reason: "They would exceed the throttle's rate.",
 		changes: map[string]outcome{
@@ -144,19 +144,19 @@ var differences = []difference{
 		},
 	},
 	{
-		scope:    scope{paths: retryQueue, modes: "shared"},
+		paths: retryQueue, modes: "shared",
 		rule:     "Each message gets a separate transaction.",
 		reason:   "A message in the retry queue is likely to fail, which would roll back the others.",
 		separate: true,
 	},
 	{
-		scope:   scope{modes: "leased"},
+		modes:   "leased",
 		rule:    "If a delivery fails, the handler's outgoing messages are discarded, but its other effects remain.",
 		reason:  "The handler has no transaction.",
 		changes: map[string]outcome{"B6 nack": {effects: "a"}},
 	},
 	{
-		scope:  scope{modes: "leased"},
+		modes:  "leased",
 		rule:   "If a delivery fails after the handler has returned nil, the message becomes dead instead of being retried.",
 		reason: "A retry would repeat the remote call.",
 		changes: map[string]outcome{
@@ -165,7 +165,7 @@ var differences = []difference{
 		},
 	},
 	{
-		scope:  scope{modes: "leased"},
+		modes:  "leased",
 		rule:   "`Accept` skips a duplicate of a running message, even if that message then fails or becomes dead.",
 		reason: "The lease is a committed reservation, so Accept has no lock to wait for.",
 		changes: map[string]outcome{

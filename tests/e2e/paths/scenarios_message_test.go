@@ -22,7 +22,7 @@ var brokerMessage = &requirement{
 }
 
 var leasedIntakeReads = difference{
-	scope: scope{paths: "intake", modes: "leased"},
+	paths: "intake", modes: "leased",
 	rule: "If the intake's handler is leased, every use of a transaction or an ambient database outside the " +
 		"intake's function counts as an effect, even a read.",
 	reason: "The database counts the writes of one open transaction, and a leased handler has none.",

@@ -102,7 +102,7 @@ func TestA10_C1_SearchPathOfAHandler(t *testing.T) {
 
 				for n := range 4 { // until every statement is prepared
 					require.NoError(t, source.Publish("in", fixture.Delivery(t.Context(), n), fixture.Delivery(t.Context(), n)))
-					_, err = in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "accepted", Envelope: outboxstore.Envelope{Topic: "accepted", Message: fixture.Delivery(t.Context(), n)}})
+					_, err = in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "accepted", Topic: "accepted", Message: fixture.Delivery(t.Context(), n)})
 					require.NoError(t, err)
 				}
 

@@ -75,7 +75,7 @@ func TestA19_FullDiskIsNobodysFault(t *testing.T) {
 	store := inboxstore.New(work)
 	consumer := func(*message.Message) string { return "billing" }
 	var tries atomic.Int64
-	handle := middleware.Attempts(store, middleware.AttemptsConfig{InboxConfig: middleware.InboxConfig{Consumer: consumer}, Max: 1})(
+	handle := middleware.Attempts(store, middleware.AttemptsConfig{Consumer: consumer, Max: 1})(
 		middleware.UnitOfWork(work, middleware.UnitOfWorkConfig{WaitInitial: time.Millisecond, WaitMax: time.Millisecond})(
 			middleware.Inbox(store, middleware.InboxConfig{Consumer: consumer})(func(msg *message.Message) ([]*message.Message, error) {
 				tries.Add(1)
@@ -150,7 +150,7 @@ func TestC1_A14_SequenceBehindItsTable(t *testing.T) {
 					return err
 				},
 				func(id string) error {
-					_, err := in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "c", Envelope: outboxstore.Envelope{Topic: "t", Message: message.NewMessage(id, nil)}})
+					_, err := in.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "c", Topic: "t", Message: message.NewMessage(id, nil)})
 					return err
 				},
 			} {

@@ -167,7 +167,7 @@ func (o *outageOf) open(t *testing.T, store *inboxstore.Store) (message.Subscrib
 
 		return subscriber, func(id string) {
 			_, err := store.AcceptOwn(t.Context(), inboxstore.Envelope{
-				Consumer: o.consumer, Envelope: outboxstore.Envelope{Message: message.NewMessage(id, []byte("{}"))},
+				Consumer: o.consumer, Message: message.NewMessage(id, []byte("{}")),
 			})
 			assert.NoError(t, err)
 		}

@@ -201,16 +201,15 @@ func (a *app) tick() {
 }
 
 func (a *app) accept(m *message.Message) inboxstore.Outcome {
-	results, err := a.store.AcceptOwn(a.t.Context(), inboxstore.Envelope{Consumer: a.consumer, Envelope: outboxstore.Envelope{
-		Topic: "orders", Message: m, IdempotencyKey: m.Metadata["key"], OrderingKey: m.Metadata["order"],
-	}})
+	results, err := a.store.AcceptOwn(a.t.Context(), inboxstore.Envelope{Consumer: a.consumer,
+		Topic: "orders", Message: m, IdempotencyKey: m.Metadata["key"], OrderingKey: m.Metadata["order"]})
 	require.NoError(a.t, err)
 	return results[0].Outcome
 }
 
 // requireConflict requires that Accept rejects m as a different message with a known ID.
 func (a *app) requireConflict(m *message.Message) {
-	_, err := a.store.AcceptOwn(a.t.Context(), inboxstore.Envelope{Consumer: a.consumer, Envelope: outboxstore.Envelope{Message: m}})
+	_, err := a.store.AcceptOwn(a.t.Context(), inboxstore.Envelope{Consumer: a.consumer, Message: m})
 	require.ErrorIs(a.t, err, outboxstore.ErrConflict)
 }
 

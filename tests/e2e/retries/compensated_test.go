@@ -40,8 +40,8 @@ var hookedSetups = map[string]func(*app) *broker{
 	},
 	"chain": func(a *app) *broker {
 		chain, err := middleware.Chain(middleware.ChainConfig{
-			InboxConfig: middleware.InboxConfig{IdempotencyKey: a.sub.IdempotencyKey, Logger: a.log},
-			Inbox:       a.store, Policy: aside, OnDead: a.cfg.OnDead,
+			IdempotencyKey: a.sub.IdempotencyKey, Logger: a.log,
+			Inbox: a.store, Policy: aside, OnDead: a.cfg.OnDead,
 		})
 		require.NoError(a.t, err)
 		return a.startPlain("orders", "orders", chain...)
@@ -147,7 +147,7 @@ func TestB14_AcceptRejectsAnotherPayloadWithACompensatedID(t *testing.T) {
 	onHookedSetups(t, func(t *testing.T, a *app, b *broker) {
 		a.decline(b, msg("a"))
 		envelope := func(m *message.Message) inboxstore.Envelope {
-			return inboxstore.Envelope{Consumer: a.consumer, Envelope: outboxstore.Envelope{Message: m}}
+			return inboxstore.Envelope{Consumer: a.consumer, Message: m}
 		}
 
 		results, err := a.store.AcceptOwn(t.Context(), envelope(withPayload("a", "other")), envelope(msg("a")), envelope(msg("b")))

@@ -38,8 +38,8 @@ func TestB12_ChainKeepsIDsThatReadADecoratorsContext(t *testing.T) {
 	onFakeClock(t, func(t *testing.T, a *app) {
 		a.decorators = append(a.decorators, message.MessageTransformSubscriberDecorator(setRegion))
 
-		cfg := middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, Policy: aside}
-		cfg.MessageID = func(m *message.Message) string { return region(m) + "/" + m.UUID }
+		cfg := middleware.ChainConfig{Inbox: a.store, Retry: middleware.RetryConfig{Tries: 1}, Policy: aside,
+			MessageID: func(m *message.Message) string { return region(m) + "/" + m.UUID }}
 		cfg.Application = append(cfg.Application, before(a.failIfDown))
 		chain, err := middleware.Chain(cfg)
 		require.NoError(t, err)

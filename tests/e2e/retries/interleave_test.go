@@ -16,7 +16,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -80,7 +79,7 @@ func transition(ctx context.Context, s *inboxstore.Store, name string) (err erro
 	case "bury":
 		err = inboxtest.Protocol(s).Bury(ctx, inbox.Dead{Consumer: "billing", MessageID: "a", Topic: contested.Topic, Error: "failed", Attempts: 1})
 	case "accept":
-		_, err = s.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: contested.Topic, Message: msg("a")}})
+		_, err = s.AcceptOwn(ctx, inboxstore.Envelope{Consumer: "billing", Topic: contested.Topic, Message: msg("a")})
 	}
 
 	return err

@@ -23,7 +23,6 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/services/servicetest"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/testlog"
 	"github.com/watermill-inbox/watermill-inbox/migrate"
-	"github.com/watermill-inbox/watermill-inbox/outboxstore"
 	"github.com/watermill-inbox/watermill-inbox/router"
 	"github.com/watermill-inbox/watermill-inbox/router/routertest"
 	"github.com/watermill-inbox/watermill-inbox/router/throttle"
@@ -129,9 +128,8 @@ func (s *site) newInbox() *inboxstore.Store { return inboxstore.New(uow.New(uow.
 // envelopes returns n messages of a tenant, with the IDs "PREFIX0" and so on.
 func envelopes(tenant, key, prefix string, n int) (list []inboxstore.Envelope) {
 	for i := range n {
-		list = append(list, inboxstore.Envelope{Consumer: consumer, Envelope: outboxstore.Envelope{
-			Tenant: tenant, OrderingKey: key, Message: message.NewMessage(prefix+strconv.Itoa(i), nil),
-		}})
+		list = append(list, inboxstore.Envelope{Consumer: consumer,
+			Tenant: tenant, OrderingKey: key, Message: message.NewMessage(prefix+strconv.Itoa(i), nil)})
 	}
 	return list
 }

@@ -53,11 +53,12 @@ func runMatrix(gotestsum, only string, flags []string) error {
 
 // runEntries calls run for each entry, continues after failures, and prints a table of the results.
 func runEntries(ctx context.Context, out io.Writer, selected []entry, run func(context.Context, entry) (versions []string, err error)) error {
-	rows := "\nENTRY\tSERVERS\tRESULT\tTIME\n"
+	var rows strings.Builder
+	rows.WriteString("\nENTRY\tSERVERS\tRESULT\tTIME\n")
 	var failed []string
 	for _, e := range selected {
 		if ctx.Err() != nil {
-			rows += e.name + "\t-\tnot run\t-\n"
+			rows.WriteString(e.name + "\t-\tnot run\t-\n")
 			failed = append(failed, e.name)
 			continue
 		}
@@ -77,11 +78,11 @@ func runEntries(ctx context.Context, out io.Writer, selected []entry, run func(c
 			versions = []string{"-"}
 		}
 
-		rows += fmt.Sprintf("%s\t%s\t%s\t%s\n", e.name, strings.Join(versions, ", "), result, time.Since(began).Round(time.Second))
+		fmt.Fprintf(&rows, "%s\t%s\t%s\t%s\n", e.name, strings.Join(versions, ", "), result, time.Since(began).Round(time.Second))
 	}
 
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
-	_, _ = io.WriteString(table, rows)
+	_, _ = io.WriteString(table, rows.String())
 	_ = table.Flush()
 
 	if len(failed) > 0 {

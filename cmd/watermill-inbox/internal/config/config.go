@@ -146,8 +146,7 @@ func unexpandedVariableError(source, name, value string) error {
 
 // InvalidValue returns a usage error for a value that flag cannot parse, with the expected format.
 func InvalidValue(source string, flag *pflag.Flag, err error) error {
-	var invalidDuration durationError
-	if errors.As(err, &invalidDuration) {
+	if invalidDuration, ok := errors.AsType[durationError](err); ok {
 		return cli.Usagef("%s is invalid: %w", source, invalidDuration)
 	}
 

@@ -174,9 +174,9 @@ func (a *amendment) confirm(ctx context.Context, app *cli.App, targets []amendme
 // so far.
 func (a *amendment) applyAll(ctx context.Context, app *cli.App, targets []amendmentTarget) error {
 	result := amendmentsJSON{
-		changedJSON: changedJSON{Asked: len(targets)},
-		DueAt:       render.JSONTime(a.due),
-		Messages:    []amendmentJSON{},
+		Asked:    len(targets),
+		DueAt:    render.JSONTime(a.due),
+		Messages: []amendmentJSON{},
 	}
 
 	var failure error

@@ -106,7 +106,7 @@ func newDeadJSON(row inboxstore.DeadRow, include messageParts) deadJSON {
 	return deadJSON{
 		Seq:         row.Seq,
 		State:       "dead",
-		outcomeJSON: outcomeJSON{Compensated: row.Compensated, Succeeded: row.Succeeded},
+		Compensated: row.Compensated, Succeeded: row.Succeeded,
 		Consumer:    row.Consumer,
 		messageJSON: newMessageJSON(row.Envelope, include),
 		Attempts:    row.Attempts,

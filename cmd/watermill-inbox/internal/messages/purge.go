@@ -111,12 +111,12 @@ func purgeCommand(
 
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		var descriptions []string
-		warnings := ""
+		var warnings strings.Builder
 		for _, kind := range kinds {
 			if *kind.age > 0 {
 				descriptions = append(descriptions, fmt.Sprintf("%s older than %s", kind.noun, kind.age))
 				if kind.warning != "" {
-					warnings += ".\n" + kind.warning
+					warnings.WriteString(".\n" + kind.warning)
 				}
 			}
 		}
@@ -133,7 +133,7 @@ func purgeCommand(
 			}
 
 			// Confirm adds the final period, so each warning starts with the period of the preceding sentence.
-			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings); err != nil {
+			if err := app.Confirm(ctx, "delete %s%s", strings.Join(descriptions, ", and "), warnings.String()); err != nil {
 				return err
 			}
 

@@ -262,15 +262,13 @@ func (c ForwardConfig) Publisher() rabbitmq.PublisherConfig {
 	}
 
 	cfg := rabbitmq.PublisherConfig{
-		Config: wmamqp.Config{
-			Connection: wmamqp.ConnectionConfig{AmqpURI: c.files.withTLS(c.URL)},
-			// The rabbitmq package replaces DefaultMarshaler with a rabbitmq.Marshaler that has the
-			// same settings.
-			Marshaler:       wmamqp.DefaultMarshaler{},
-			Exchange:        wmamqp.ExchangeConfig{GenerateName: name(c.Exchange)},
-			Publish:         wmamqp.PublishConfig{GenerateRoutingKey: name(c.routingKey)},
-			TopologyBuilder: rabbitmq.ExistingTopology{},
-		},
+		Connection: wmamqp.ConnectionConfig{AmqpURI: c.files.withTLS(c.URL)},
+		// The rabbitmq package replaces DefaultMarshaler with a rabbitmq.Marshaler that has the
+		// same settings.
+		Marshaler:       wmamqp.DefaultMarshaler{},
+		Exchange:        wmamqp.ExchangeConfig{GenerateName: name(c.Exchange)},
+		Publish:         wmamqp.PublishConfig{GenerateRoutingKey: name(c.routingKey)},
+		TopologyBuilder: rabbitmq.ExistingTopology{},
 		AllowUnroutable: c.allowUnroutable,
 		ConfirmTimeout:  confirmTimeout,
 	}

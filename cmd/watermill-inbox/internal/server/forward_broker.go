@@ -122,8 +122,7 @@ func (b *brokerFiles) checkKeyPair() error {
 // The result does not wrap the cause. The command runs inside database.With, which could otherwise take the system
 // error for a failed database connection, and advise the user to check the database.
 func withoutPath(err error) error {
-	var pathErr *os.PathError
-	if errors.As(err, &pathErr) {
+	if pathErr, ok := errors.AsType[*os.PathError](err); ok {
 		return errors.New("cannot read the file: " + pathErr.Err.Error())
 	}
 	return err

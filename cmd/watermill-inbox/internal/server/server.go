@@ -35,14 +35,12 @@ func listen(app *cli.App, address string, handler http.Handler) (*httpServer, er
 	}
 
 	return &httpServer{
-		listener: listener,
-		Server: http.Server{
-			Handler:           urllimit.Handler(handler),
-			ReadHeaderTimeout: 5 * time.Second,
-			ReadTimeout:       30 * time.Second,
-			WriteTimeout:      15 * time.Second,
-			IdleTimeout:       time.Minute,
-		},
+		listener:          listener,
+		Handler:           urllimit.Handler(handler),
+		ReadHeaderTimeout: 5 * time.Second,
+		ReadTimeout:       30 * time.Second,
+		WriteTimeout:      15 * time.Second,
+		IdleTimeout:       time.Minute,
 	}, nil
 }
 

@@ -103,7 +103,7 @@ func (s *stack) requestPayment(ctx context.Context, tx *sql.Tx, id string) error
 
 	msg := message.NewMessageWithContext(ctx, id, payload)
 	if charger == charging {
-		_, err := s.inbox.Accept(ctx, inboxstore.Envelope{Consumer: charging, Envelope: outboxstore.Envelope{Message: msg}})
+		_, err := s.inbox.Accept(ctx, inboxstore.Envelope{Consumer: charging, Message: msg})
 		return err
 	}
 

@@ -52,7 +52,7 @@ func (k *kafkaSite) connect(ctx context.Context, random *rand.Rand) (err error) 
 		k.Brokers = k.cluster.URLs()
 		k.Session = minSession
 		topic.ReplicationFactor = kafkaBrokers
-		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: kmsg.StringPtr("2")}}
+		topic.Configs = []kmsg.CreateTopicsRequestTopicConfig{{Name: "min.insync.replicas", Value: new("2")}}
 	} else if brokers := os.Getenv(kafkatest.Variable); brokers != "" {
 		k.Brokers = strings.Split(brokers, ",")
 		k.Session = minSession

@@ -47,7 +47,7 @@ func (t trial) tryKafka(ctx context.Context, count *counter) (found []violation,
 		return nil, err
 	}
 
-	k := &kafkaSite{site: place, cluster: t.cluster, counts: count, kafkaAssignment: kafkaAssignment{Sarama: t.switches}}
+	k := &kafkaSite{site: place, cluster: t.cluster, counts: count, Sarama: t.switches}
 	names := []string{billing, ledger, observer}
 	k.waiting = k.lag
 	k.checks = commonChecks(k.engine, names, names)

@@ -113,7 +113,7 @@ func (s *stack) place(ctx context.Context, publisher message.Publisher, key stri
 		e := outboxstore.Envelope{Message: message.NewMessage(o.ID, payload), OrderingKey: key, OccurredAt: time.Now().Add(s.Clock)}
 		accepted := []inboxstore.Envelope{{Consumer: shipping, Envelope: e}}
 		if !s.basic() {
-			accepted = append(accepted, inboxstore.Envelope{Consumer: labeling, Envelope: outboxstore.Envelope{Message: e.Message}})
+			accepted = append(accepted, inboxstore.Envelope{Consumer: labeling, Message: e.Message})
 		}
 
 		if _, err := s.inbox.Accept(ctx, accepted...); err != nil {

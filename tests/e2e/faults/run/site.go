@@ -126,8 +126,8 @@ func (s *site) createDatabase(ctx context.Context) (dsn string, err error) {
 
 // leave releases the site's resources. The database and the queues are deleted with their servers.
 func (s *site) leave() (err error) {
-	for i := len(s.leaving) - 1; i >= 0; i-- {
-		err = errors.Join(err, s.leaving[i]())
+	for _, v := range slices.Backward(s.leaving) {
+		err = errors.Join(err, v())
 	}
 	return err
 }
@@ -150,12 +150,13 @@ func (s *site) violations(ctx context.Context) ([]violation, error) {
 
 	for chunk := range slices.Chunk(s.published, 1000) {
 		rows := strings.Split(strings.Trim(list(chunk), "()"), ", ")
-		statement := `INSERT INTO effects (consumer, id, process) VALUES `
+		var statement strings.Builder
+		statement.WriteString(`INSERT INTO effects (consumer, id, process) VALUES `)
 		for _, id := range rows[:len(chunk)] {
-			statement += `('` + observer + `', ` + id + `, '-'), `
+			statement.WriteString(`('` + observer + `', ` + id + `, '-'), `)
 		}
 
-		if _, err := s.db.ExecContext(ctx, strings.TrimSuffix(statement, ", ")); err != nil {
+		if _, err := s.db.ExecContext(ctx, strings.TrimSuffix(statement.String(), ", ")); err != nil {
 			return nil, err
 		}
 	}

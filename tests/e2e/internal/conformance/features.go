@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"regexp"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -313,13 +314,14 @@ func remedies(s *service) {
 	failed := unsafe.inbox.Check(ctx)
 	require.Error(s.t, failed)
 
-	dsn := s.newDSN(s.t)
+	var dsn strings.Builder
+	dsn.WriteString(s.newDSN(s.t))
 	for _, remedy := range []string{failed.Error(), warnings[0].Remedy} {
 		require.Regexp(s.t, parameters, remedy)
-		dsn += "&" + parameters.FindStringSubmatch(remedy)[1]
+		dsn.WriteString("&" + parameters.FindStringSubmatch(remedy)[1])
 	}
 
-	conn, err := s.db.Driver().Open(dsn) // without the parameters that Open adds
+	conn, err := s.db.Driver().Open(dsn.String()) // without the parameters that Open adds
 	require.NoError(s.t, err)
 	db := sql.OpenDB(opened{conn, s.db.Driver()})
 	defer func() { _ = db.Close() }()

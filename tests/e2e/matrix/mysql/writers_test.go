@@ -160,7 +160,7 @@ func (c topology) testAccept(t *testing.T) {
 }
 
 func accepted(id string) inboxstore.Envelope {
-	return inboxstore.Envelope{Consumer: "billing", Envelope: outboxstore.Envelope{Topic: "orders", Message: message.NewMessage(id, make([]byte, 100))}}
+	return inboxstore.Envelope{Consumer: "billing", Topic: "orders", Message: message.NewMessage(id, make([]byte, 100))}
 }
 
 func (c topology) testOrder(t *testing.T) {

@@ -156,9 +156,8 @@ func TestMoveReportsUnfinishedMessages(t *testing.T) {
 	deliver(order("", "no-tenant"))
 	deliver(order("initech", "other-tenant"))
 
-	_, err := s.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "shipping", Envelope: outboxstore.Envelope{
-		Topic: "orders", Message: order("", "accepted"), Tenant: "acme",
-	}})
+	_, err := s.inbox.AcceptOwn(t.Context(), inboxstore.Envelope{Consumer: "shipping",
+		Topic: "orders", Message: order("", "accepted"), Tenant: "acme"})
 	require.NoError(t, err)
 	require.Equal(t, 1, count(t, s.db, "inbox_messages WHERE message_id = 'accepted' AND tenant_id = 'acme'"))
 	require.Equal(t, 2, count(t, s.db, "inbox_stored WHERE tenant_id = 'acme'"))
