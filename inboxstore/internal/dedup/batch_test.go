@@ -11,8 +11,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 )
 
 // beginBatch deduplicates keys in a transaction that commits.
@@ -65,7 +65,7 @@ func TestA1_A2_RepeatInBatchHasTheResultOfALaterDelivery(t *testing.T) {
 				f.Process(test.processed)
 			}
 			if test.leased.ID != "" {
-				f.lease(test.leased)
+				f.Lease(test.leased)
 			}
 
 			firsts := new(delivery.Firsts)
@@ -81,13 +81,13 @@ func TestA1_A2_RepeatInBatchHasTheResultOfALaterDelivery(t *testing.T) {
 func TestB4_MixedBatchReturnsItsOutcomesInOrder(t *testing.T) {
 	f := newFixture(t)
 	f.Accept(order)
-	_, lost := f.deliver(order)
-	_, current := f.deliver(order)
+	_, lost := f.Deliver(order)
+	_, current := f.Deliver(order)
 
 	retry := inboxfixture.Message{ID: "retry"}
 	f.Postpone(retry, time.Hour)
-	_, stale := f.deliver(retry)
-	f.deliver(retry)
+	_, stale := f.Deliver(retry)
+	f.Deliver(retry)
 
 	processed := inboxfixture.Message{ID: "processed"}
 	f.Process(processed)
@@ -98,7 +98,7 @@ func TestB4_MixedBatchReturnsItsOutcomesInOrder(t *testing.T) {
 
 	require.NoError(t, err)
 	require.Equal(t, []inbox.Outcome{inbox.Fresh, inbox.InFlight, inbox.Duplicate, inbox.Fresh, inbox.InFlight}, outcomes)
-	require.Equal(t, []string{"a", "processed", "z"}, f.inboxRows(consumer))
+	require.Equal(t, []string{"a", "processed", "z"}, f.InboxRows(consumer))
 }
 
 func TestB3_BatchInsertsByIDAndThenByTenantAndKey(t *testing.T) {
@@ -113,7 +113,7 @@ func TestB3_BatchInsertsByIDAndThenByTenantAndKey(t *testing.T) {
 	)
 
 	require.NoError(t, err)
-	require.Equal(t, []string{"y", "z", "c", "b", "a"}, f.column(`SELECT message_id FROM inbox_messages ORDER BY rowid`))
+	require.Equal(t, []string{"y", "z", "c", "b", "a"}, f.Column(`SELECT message_id FROM inbox_messages ORDER BY rowid`))
 }
 
 func TestA11_InvalidBatchIsRejected(t *testing.T) {
@@ -134,7 +134,7 @@ func TestA21_SharedTransactionIsRejectedWhereNoCommitCanBeBlocked(t *testing.T) 
 		return nil
 	}))
 
-	require.Empty(t, f.inboxRows(consumer))
+	require.Empty(t, f.InboxRows(consumer))
 }
 
 func TestA4_EachDuplicateOfABatchGetsItsOwnOriginal(t *testing.T) {
@@ -142,7 +142,7 @@ func TestA4_EachDuplicateOfABatchGetsItsOwnOriginal(t *testing.T) {
 	compensated := inboxfixture.Message{ID: "compensated"}
 	f.Process(order)
 	f.Accept(resent)
-	f.compensate(compensated)
+	f.Compensate(compensated)
 	keys := []inbox.Key{inboxfixture.Message{ID: "new"}.Key(), order.Key(), resent.Key(), compensated.Key()}
 
 	firsts := new(delivery.Firsts)
@@ -152,5 +152,5 @@ func TestA4_EachDuplicateOfABatchGetsItsOwnOriginal(t *testing.T) {
 	require.Equal(t, []inbox.Outcome{inbox.Fresh, inbox.Duplicate, inbox.Duplicate, inbox.Duplicate}, outcomes)
 	require.Equal(t, delivery.First{MessageID: "a"}, firsts.Of(order.Key()))
 	require.Equal(t, delivery.First{MessageID: "b", Accepted: true}, firsts.Of(resent.Key()))
-	require.Equal(t, delivery.First{MessageID: "compensated", DeadSeq: f.seqs()[1]}, firsts.Of(compensated.Key()))
+	require.Equal(t, delivery.First{MessageID: "compensated", DeadSeq: f.Seqs()[1]}, firsts.Of(compensated.Key()))
 }

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 )
 
 // withDeadHook returns the context of a delivery whose handler has a dead hook.
@@ -39,20 +39,20 @@ func (f fixture) findCompensated(m inboxfixture.Message) string {
 func TestB14_DuplicatesOfCompensatedMessageAreSkipped(t *testing.T) {
 	for name, change := range map[string]func(fixture){
 		"current row":          func(fixture) {},
-		"row without a digest": func(f fixture) { f.exec(`UPDATE inbox_stored SET digest = NULL`) },
-		"row of a former name": func(f fixture) { f.rename("old") },
+		"row without a digest": func(f fixture) { f.Exec(`UPDATE inbox_stored SET digest = NULL`) },
+		"row of a former name": func(f fixture) { f.Rename("old") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
-				f.compensate(payment)
+				f.Compensate(payment)
 				change(f)
-				seq := f.seqs()[0]
+				seq := f.Seqs()[0]
 
 				for _, m := range []inboxfixture.Message{payment, resent, conflict} {
 					first := begin.expect(withDeadHook(t.Context()), t, m.Key(), inbox.Duplicate)
 
 					require.Equal(t, delivery.First{MessageID: "a", DeadSeq: seq, Conflict: m == conflict}, first)
-					require.NotContains(t, f.inboxRows(consumer), m.ID)
+					require.NotContains(t, f.InboxRows(consumer), m.ID)
 					require.Equal(t, "a", f.findCompensated(m))
 				}
 
@@ -66,12 +66,12 @@ func TestB14_MessageRunsUnlessItHasBothAHookRecordAndADeadLetter(t *testing.T) {
 	for name, setup := range map[string]func(fixture){
 		"no hook has run": func(f fixture) { f.Bury(payment) },
 		"the letter is discarded": func(f fixture) {
-			f.compensate(payment)
-			f.discard()
+			f.Compensate(payment)
+			f.Discard()
 		},
 		"a different message is dead under the record's ID": func(f fixture) {
-			f.compensate(payment)
-			f.discard()
+			f.Compensate(payment)
+			f.Discard()
 			f.Bury(conflict)
 		},
 	} {
@@ -93,19 +93,19 @@ func TestB7_OnlyAReplayRunsBesideACompensatedDuplicate(t *testing.T) {
 	}{
 		"replay": {want: inbox.Fresh, store: func(f fixture) {
 			f.Bury(resent)
-			f.replay()
+			f.Replay()
 		}},
 		"retry": {want: inbox.Duplicate, store: func(f fixture) { f.Postpone(resent, time.Hour) }},
 		"message that has only waited": {want: inbox.Duplicate, store: func(f fixture) {
 			f.Postpone(resent, time.Hour)
-			f.exec(`UPDATE inbox_stored SET rejections = 0, last_error = NULL`)
+			f.Exec(`UPDATE inbox_stored SET rejections = 0, last_error = NULL`)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			test.store(f)
-			f.compensate(payment)
-			ctx, claim := f.deliver(resent)
+			f.Compensate(payment)
+			ctx, claim := f.Deliver(resent)
 
 			dead, err := f.Protocol.FindCompensated(ctx, resent.Key())
 			require.NoError(t, err)
@@ -121,21 +121,21 @@ func TestB7_OnlyAReplayRunsBesideACompensatedDuplicate(t *testing.T) {
 
 func TestB14_AcceptedDuplicateFindsTheCompensatedMessage(t *testing.T) {
 	f := newFixture(t)
-	f.compensate(payment)
+	f.Compensate(payment)
 	f.Accept(resent)
-	ctx, claim := f.deliver(resent)
+	ctx, claim := f.Deliver(resent)
 
 	dead, err := f.Protocol.FindCompensated(ctx, claim.Stored.Key)
 
 	require.NoError(t, err)
-	require.Equal(t, &ident.Compensated{Seq: f.seqs()[0], Key: payment.Key(), Payload: []byte(payment.Payload)}, dead)
+	require.Equal(t, &ident.Compensated{Seq: f.Seqs()[0], Key: payment.Key(), Payload: []byte(payment.Payload)}, dead)
 }
 
 func TestA15_SuccessIsFoundAlthoughADiscardedMessageHoldsItsKey(t *testing.T) {
 	f := newFixture(t)
 	third := inboxfixture.Message{ID: "c", Tenant: payment.Tenant, IdempotencyKey: payment.IdempotencyKey}
-	f.compensate(payment)
-	f.discard()
+	f.Compensate(payment)
+	f.Discard()
 	f.Bury(resent)
 	require.Empty(t, f.findCompensated(third))
 
@@ -148,7 +148,7 @@ func TestB7_DeadLettersSayWhetherTheyAreCompensatedOrHaveSucceeded(t *testing.T)
 	f := newFixture(t)
 	succeeded := inboxfixture.Message{ID: "succeeded"}
 	f.Bury(order)
-	f.compensate(inboxfixture.Message{ID: "compensated"})
+	f.Compensate(inboxfixture.Message{ID: "compensated"})
 	f.Bury(succeeded)
 	require.NoError(t, f.Protocol.StoreSuccess(t.Context(), succeeded.Key()))
 
@@ -161,7 +161,7 @@ func TestB7_DeadLettersSayWhetherTheyAreCompensatedOrHaveSucceeded(t *testing.T)
 
 func TestB14_DuplicateOfEitherOfTwoDeadMessagesWithOneIDIsNoConflict(t *testing.T) {
 	aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
-		f.compensate(order)
+		f.Compensate(order)
 		dead, details := conflict.Dead()
 		dead.MessageID = "a#" + strings.Repeat("0", 26)
 		details.GeneratedID = true
@@ -169,19 +169,19 @@ func TestB14_DuplicateOfEitherOfTwoDeadMessagesWithOneIDIsNoConflict(t *testing.
 
 		for i, m := range []inboxfixture.Message{order, conflict} {
 			first := begin.expect(withDeadHook(t.Context()), t, m.Key(), inbox.Duplicate)
-			require.Equal(t, delivery.First{MessageID: "a", DeadSeq: f.seqs()[i]}, first)
+			require.Equal(t, delivery.First{MessageID: "a", DeadSeq: f.Seqs()[i]}, first)
 		}
 	})
 }
 
 func TestA15_SuccessOfAnotherConsumerSkipsNothing(t *testing.T) {
 	f := newFixture(t)
-	f.compensate(payment)
-	f.discard()
+	f.Compensate(payment)
+	f.Discard()
 	f.Bury(resent)
 	require.NoError(t, f.Protocol.StoreSuccess(t.Context(), resent.Key()))
 
-	f.exec(`UPDATE inbox_stored SET consumer = 'shipping'`)
+	f.Exec(`UPDATE inbox_stored SET consumer = 'shipping'`)
 	f.Bury(inboxfixture.Message{ID: resent.ID})
 
 	require.Empty(t, f.findCompensated(payment))

@@ -14,8 +14,8 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -89,13 +89,13 @@ func TestB4_BrokerDeliveryOfAcceptedMessageIsSkipped(t *testing.T) {
 		first := begin.expect(t.Context(), t, order.Key(), inbox.Duplicate)
 
 		require.Equal(t, delivery.First{MessageID: "a", Accepted: true}, first)
-		require.Equal(t, []string{"a accepted"}, f.stored())
+		require.Equal(t, []string{"a accepted"}, f.Stored())
 	})
 }
 
 func TestA6_LeasedMessageIsInFlight(t *testing.T) {
 	aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
-		f.lease(payment)
+		f.Lease(payment)
 
 		begin.expect(t.Context(), t, payment.Key(), inbox.InFlight)
 		begin.expect(t.Context(), t, resent.Key(), inbox.InFlight)
@@ -105,7 +105,7 @@ func TestA6_LeasedMessageIsInFlight(t *testing.T) {
 func TestA15_LeaseIsTakenOverOnlyAfterItHasExpired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		f.lease(payment)
+		f.Lease(payment)
 		time.Sleep(time.Minute)
 
 		require.NoError(t, f.DB.Work.Do(t.Context(), func(ctx context.Context) error {
@@ -116,23 +116,23 @@ func TestA15_LeaseIsTakenOverOnlyAfterItHasExpired(t *testing.T) {
 
 		time.Sleep(time.Hour)
 		require.Equal(t, inbox.Fresh, f.Process(resent))
-		require.Equal(t, []string{"b"}, f.inboxRows(consumer))
+		require.Equal(t, []string{"b"}, f.InboxRows(consumer))
 	})
 }
 
 func TestB4_OnlyTheCurrentLeaseProcessesAnAcceptedMessage(t *testing.T) {
 	aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
 		f.Accept(order)
-		_, lost := f.deliver(order)
-		_, current := f.deliver(order)
+		_, lost := f.Deliver(order)
+		_, current := f.Deliver(order)
 
 		begin.expect(t.Context(), t, lost.Stored.Key, inbox.InFlight)
 		require.True(t, lost.RolledBack())
-		require.Equal(t, []string{"a leased"}, f.stored())
+		require.Equal(t, []string{"a leased"}, f.Stored())
 
 		begin.expect(t.Context(), t, current.Stored.Key, inbox.Fresh)
 		require.True(t, current.HasNothingToWrite())
-		require.Equal(t, []string{"a processed"}, f.stored())
+		require.Equal(t, []string{"a processed"}, f.Stored())
 
 		begin.expect(t.Context(), t, lost.Stored.Key, inbox.Duplicate)
 		require.True(t, lost.HasNothingToWrite())
@@ -142,7 +142,7 @@ func TestB4_OnlyTheCurrentLeaseProcessesAnAcceptedMessage(t *testing.T) {
 func TestA5_FenceSuspendsRenewalUntilItsRollback(t *testing.T) {
 	f := newFixture(t)
 	f.Accept(order)
-	_, claim := f.deliver(order)
+	_, claim := f.Deliver(order)
 
 	err := f.DB.Work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := f.Store.TryBegin(ctx, claim.Stored.Key)
@@ -155,13 +155,13 @@ func TestA5_FenceSuspendsRenewalUntilItsRollback(t *testing.T) {
 
 	require.ErrorIs(t, err, assert.AnError)
 	require.True(t, claim.RolledBack())
-	require.Equal(t, []string{"a leased"}, f.stored())
+	require.Equal(t, []string{"a leased"}, f.Stored())
 }
 
 func TestB4_DeliveryByAnotherUnitOfWorkIsNoDuplicate(t *testing.T) {
 	aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
 		f.Accept(order)
-		_, claim := f.deliver(order)
+		_, claim := f.Deliver(order)
 		claim.Store = newFixture(t).Protocol.Inbox
 
 		_, _, err := begin(t.Context(), claim.Stored.Key)
@@ -173,11 +173,11 @@ func TestB4_DeliveryByAnotherUnitOfWorkIsNoDuplicate(t *testing.T) {
 func TestB4_RetryRunsOnlyUnderItsCurrentLease(t *testing.T) {
 	aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
 		f.Postpone(order, time.Hour)
-		stale, _ := f.deliver(order)
-		current, _ := f.deliver(order)
+		stale, _ := f.Deliver(order)
+		current, _ := f.Deliver(order)
 
 		begin.expect(stale, t, order.Key(), inbox.InFlight)
-		require.Empty(t, f.inboxRows(consumer))
+		require.Empty(t, f.InboxRows(consumer))
 
 		begin.expect(current, t, order.Key(), inbox.Fresh)
 	})
@@ -197,8 +197,8 @@ func TestA28_RetryWithoutItsRowIsNotAlwaysStale(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
 				f.Postpone(order, time.Hour)
-				ctx, claim := f.deliver(order)
-				f.exec(`DELETE FROM inbox_stored`)
+				ctx, claim := f.Deliver(order)
+				f.Exec(`DELETE FROM inbox_stored`)
 				change(t, claim)
 
 				begin.expect(ctx, t, order.Key(), inbox.Fresh)
@@ -211,7 +211,7 @@ func TestA4_SeenReportsOnlyProcessedAndAcceptedMessages(t *testing.T) {
 	f := newFixture(t)
 	f.Process(payment)
 	f.Accept(inboxfixture.Message{ID: "accepted"})
-	f.lease(inboxfixture.Message{ID: "leased"})
+	f.Lease(inboxfixture.Message{ID: "leased"})
 	f.Bury(inboxfixture.Message{ID: "dead"})
 
 	for m, want := range map[inboxfixture.Message]delivery.First{
@@ -247,7 +247,7 @@ func TestA9_AbandonRecognizesOnlyTheCommitOfTheSameMessage(t *testing.T) {
 func TestB6_OnlyAnUnhandledMessageBecomesDead(t *testing.T) {
 	f := newFixture(t)
 	f.Process(payment)
-	f.lease(inboxfixture.Message{ID: "leased"})
+	f.Lease(inboxfixture.Message{ID: "leased"})
 	bury := func(m inboxfixture.Message) error {
 		dead, details := m.Dead()
 		return f.Protocol.Inbox.Bury(t.Context(), dead, details)
@@ -258,8 +258,8 @@ func TestB6_OnlyAnUnhandledMessageBecomesDead(t *testing.T) {
 	require.ErrorIs(t, bury(inboxfixture.Message{ID: "leased"}), inbox.ErrInFlight)
 	require.NoError(t, bury(inboxfixture.Message{ID: "new"}))
 
-	require.Equal(t, []string{"new dead"}, f.stored())
-	require.Equal(t, []string{"a", "leased"}, f.inboxRows(consumer))
+	require.Equal(t, []string{"new dead"}, f.Stored())
+	require.Equal(t, []string{"a", "leased"}, f.InboxRows(consumer))
 }
 
 func TestF3_CanceledMessageIsSkipped(t *testing.T) {
@@ -271,17 +271,17 @@ func TestF3_CanceledMessageIsSkipped(t *testing.T) {
 		return err
 	}))
 
-	require.Equal(t, []string{dedup.Processed}, f.column(`SELECT state FROM inbox_messages`))
+	require.Equal(t, []string{dedup.Processed}, f.Column(`SELECT state FROM inbox_messages`))
 	require.Equal(t, inbox.Duplicate, f.Process(order))
 }
 
 func TestA6_FailedInsertIsNeverFresh(t *testing.T) {
 	aloneAndInBatch(t, func(t *testing.T, f fixture, begin begin) {
-		f.exec(`CREATE TRIGGER skipped BEFORE INSERT ON inbox_messages BEGIN SELECT RAISE(IGNORE); END`)
+		f.Exec(`CREATE TRIGGER skipped BEFORE INSERT ON inbox_messages BEGIN SELECT RAISE(IGNORE); END`)
 		begin.expect(t.Context(), t, order.Key(), inbox.InFlight)
 
-		f.exec(`DROP TRIGGER skipped`)
-		f.exec(`CREATE TRIGGER broken BEFORE INSERT ON inbox_messages BEGIN SELECT RAISE(ABORT, 'broken table'); END`)
+		f.Exec(`DROP TRIGGER skipped`)
+		f.Exec(`CREATE TRIGGER broken BEFORE INSERT ON inbox_messages BEGIN SELECT RAISE(ABORT, 'broken table'); END`)
 		_, _, err := begin(t.Context(), order.Key())
 		require.ErrorContains(t, err, "broken table")
 	})
@@ -293,7 +293,7 @@ type transactionsOnly struct{ uow.Beginner }
 func TestA4_DriverWithoutPlainQueriesStillFindsRowsOfTheFormerName(t *testing.T) {
 	f := newFixture(t)
 	f.Process(order)
-	f.rename("old")
+	f.Rename("old")
 	limited := inboxtest.Protocol(inboxstore.New(uow.New(transactionsOnly{uow.SQL(f.DB.DB)}, dialect.SQLite)))
 
 	_, err := limited.Seen(t.Context(), order.Key())

@@ -8,8 +8,8 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 )
 
 func TestA1_RowsOfAFormerNameCountUpToTheRename(t *testing.T) {
@@ -17,8 +17,8 @@ func TestA1_RowsOfAFormerNameCountUpToTheRename(t *testing.T) {
 	accepted := inboxfixture.Message{ID: "accepted"}
 	f.Process(payment)
 	f.Accept(accepted)
-	require.True(t, f.rename("old"))
-	f.exec(`INSERT INTO inbox_messages (consumer, message_id, recorded_at) VALUES ('old', 'later', ?)`, time.Now().Add(time.Hour).UnixMicro())
+	require.True(t, f.Rename("old"))
+	f.Exec(`INSERT INTO inbox_messages (consumer, message_id, recorded_at) VALUES ('old', 'later', ?)`, time.Now().Add(time.Hour).UnixMicro())
 
 	claimed := accepted.Key()
 	claimed.Claim = new(rowclaim.Claim)
@@ -46,19 +46,19 @@ func TestA1_RowsOfAFormerNameCountUpToTheRename(t *testing.T) {
 func TestB1_AcceptSkipsWhatTheFormerNameHasProcessed(t *testing.T) {
 	f := newFixture(t)
 	f.Process(order)
-	f.rename("old")
+	f.Rename("old")
 
 	f.Accept(order)
 
-	require.Empty(t, f.stored())
+	require.Empty(t, f.Stored())
 }
 
 func TestB14_HookOfTheFormerNameDoesNotRunAgain(t *testing.T) {
 	f := newFixture(t)
-	f.compensate(order)
+	f.Compensate(order)
 
-	require.False(t, f.rename("old"), "a dead message has no inbox row")
-	require.False(t, f.compensate(order))
+	require.False(t, f.Rename("old"), "a dead message has no inbox row")
+	require.False(t, f.Compensate(order))
 }
 
 func TestHasTenantKeysReadsTheRowsOfHooksAndOfTheFormerName(t *testing.T) {
@@ -68,7 +68,7 @@ func TestHasTenantKeysReadsTheRowsOfHooksAndOfTheFormerName(t *testing.T) {
 	}{
 		"key without a tenant": {setup: func(f fixture) { f.Process(inboxfixture.Message{ID: "a", IdempotencyKey: "k"}) }},
 		"inbox row":            {setup: func(f fixture) { f.Process(payment) }, want: true},
-		"hook record":          {setup: func(f fixture) { f.compensate(payment) }, want: true},
+		"hook record":          {setup: func(f fixture) { f.Compensate(payment) }, want: true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
@@ -76,7 +76,7 @@ func TestHasTenantKeysReadsTheRowsOfHooksAndOfTheFormerName(t *testing.T) {
 
 			before, err := f.Protocol.HasTenantKeys(t.Context(), consumer)
 			require.NoError(t, err)
-			f.rename("old")
+			f.Rename("old")
 			after, err := f.Protocol.HasTenantKeys(t.Context(), consumer)
 			require.NoError(t, err)
 

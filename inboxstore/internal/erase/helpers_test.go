@@ -11,9 +11,9 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

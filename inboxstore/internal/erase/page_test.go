@@ -9,9 +9,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 )
 
 // A broker's delivery of an accepted message takes its inbox row without locking the stored row. That can happen after the

@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 )
 
 func TestB8_FindReadsTheColumnsOfARow(t *testing.T) {
@@ -22,10 +22,10 @@ func TestB8_FindReadsTheColumnsOfARow(t *testing.T) {
 		f.Postpone(payment, time.Minute)
 		require.Equal(t, []inbox.Finding{{
 			State: inbox.StateWaiting, Consumer: consumer, Topic: inboxfixture.Topic, MessageID: "a", Tenant: "acme", IdempotencyKey: "k",
-			Seq: f.seqs()[0], At: now.Add(time.Minute), Now: now, Attempts: 1, LastError: "failed",
+			Seq: f.Seqs()[0], At: now.Add(time.Minute), Now: now, Attempts: 1, LastError: "failed",
 		}}, f.Find(payment.ID))
 
-		f.lease(payment)
+		f.Lease(payment)
 		require.Equal(t, now.Add(time.Hour), f.Find(payment.ID)[0].Until)
 
 		time.Sleep(2 * time.Hour)
@@ -41,7 +41,7 @@ func TestB8_RowWithoutADigestIsDisplacedOnlyByOtherContent(t *testing.T) {
 	} {
 		f := newFixture(t)
 		f.Bury(order)
-		f.exec(`UPDATE inbox_stored SET digest = NULL`)
+		f.Exec(`UPDATE inbox_stored SET digest = NULL`)
 
 		f.Process(processed)
 
@@ -78,7 +78,7 @@ func TestB8_FindListsTheReusedRowsOfItsIDAndConsumer(t *testing.T) {
 func TestF3_CancelIsTooLateForAMessageOfTheFormerName(t *testing.T) {
 	f := newFixture(t)
 	f.Process(order)
-	f.rename("shop/billing")
+	f.Rename("shop/billing")
 	f.Postpone(order, time.Hour)
 
 	require.NoError(t, f.DB.Work.Do(t.Context(), func(ctx context.Context) error {
@@ -97,5 +97,5 @@ func TestF5_ErasureOfATenantReadsEachOfItsMessages(t *testing.T) {
 	_, err := f.Store.Erase(t.Context(), inbox.Erasure{Tenant: payment.Tenant})
 
 	require.NoError(t, err)
-	require.Equal(t, []string{"a canceled", "b canceled", "c accepted"}, f.stored())
+	require.Equal(t, []string{"a canceled", "b canceled", "c accepted"}, f.Stored())
 }

@@ -9,10 +9,10 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/failures"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
@@ -30,13 +30,13 @@ func TestF5_FailureDoesNotBringBackAnErasedMessage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			f.Accept(order)
-			f.erase(order.ID)
+			f.Erase(order.ID)
 
-			_, err := f.Protocol.Inbox.Fail(t.Context(), failureOf(order), test.details)
+			_, err := f.Protocol.Inbox.Fail(t.Context(), inboxfixture.FailureOf(order), test.details)
 
 			require.ErrorIs(t, err, test.want)
-			require.Equal(t, test.want == nil, f.failureCount(order) == 1)
-			require.Empty(t, f.history(order))
+			require.Equal(t, test.want == nil, f.FailureCount(order) == 1)
+			require.Empty(t, f.History(order))
 		})
 	}
 }
@@ -47,12 +47,12 @@ func TestF5_DeliveryOfAnErasedRowCannotFail(t *testing.T) {
 		m := inboxfixture.Message{ID: id}
 		details := delivery.Details{Broker: true}
 		f.Postpone(m, time.Hour)
-		ctx, _ := f.deliver(m)
-		f.fail(ctx, m, details)
+		ctx, _ := f.Deliver(m)
+		f.Fail(ctx, m, details)
 
-		f.exec(`UPDATE inbox_stored SET lease_until = 1`)
-		f.erase(order.ID)
-		_, err := f.Protocol.Inbox.Fail(ctx, failureOf(m), details)
+		f.Exec(`UPDATE inbox_stored SET lease_until = 1`)
+		f.Erase(order.ID)
+		_, err := f.Protocol.Inbox.Fail(ctx, inboxfixture.FailureOf(m), details)
 
 		require.ErrorIs(t, err, inbox.ErrInFlight, id)
 	}
@@ -60,13 +60,13 @@ func TestF5_DeliveryOfAnErasedRowCannotFail(t *testing.T) {
 
 func TestF5_ConflictLockLeavesNoCountAndSparesThatOfTheMessage(t *testing.T) {
 	f := newFixture(t)
-	f.fail(t.Context(), order, delivery.Details{})
+	f.Fail(t.Context(), order, delivery.Details{})
 	dead, details := inboxfixture.Message{ID: ident.ReusedID(conflict.Key())}.Dead()
 	details.ConflictsWith = order.ID
 
 	require.NoError(t, f.Protocol.Inbox.Bury(t.Context(), dead, details))
 
-	require.Equal(t, []string{consumer}, f.column(`SELECT consumer FROM inbox_failures`))
+	require.Equal(t, []string{consumer}, f.Column(`SELECT consumer FROM inbox_failures`))
 }
 
 func TestF5_ConflictLockNameFitsItsColumn(t *testing.T) {
@@ -79,7 +79,7 @@ func TestF5_ConflictLockNameFitsItsColumn(t *testing.T) {
 
 func TestF5_ConflictLockWritesARowEvenIfThereIsNoCount(t *testing.T) {
 	f := newFixture(t)
-	f.exec(`CREATE TRIGGER locked BEFORE INSERT ON inbox_failures BEGIN SELECT RAISE(ABORT, 'the row is locked'); END`)
+	f.Exec(`CREATE TRIGGER locked BEFORE INSERT ON inbox_failures BEGIN SELECT RAISE(ABORT, 'the row is locked'); END`)
 	dead, details := inboxfixture.Message{ID: ident.ReusedID(conflict.Key())}.Dead()
 	details.ConflictsWith = order.ID
 

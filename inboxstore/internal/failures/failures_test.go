@@ -9,37 +9,37 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 )
 
 func TestB6_EachFailureCountsUntilTheCountIsReset(t *testing.T) {
 	f := newFixture(t)
 
-	require.Equal(t, 1, f.fail(t.Context(), order, delivery.Details{}))
-	require.Equal(t, 2, f.fail(t.Context(), order, delivery.Details{}))
-	require.Equal(t, 2, f.failureCount(order))
+	require.Equal(t, 1, f.Fail(t.Context(), order, delivery.Details{}))
+	require.Equal(t, 2, f.Fail(t.Context(), order, delivery.Details{}))
+	require.Equal(t, 2, f.FailureCount(order))
 
 	require.NoError(t, f.Protocol.Forget(t.Context(), consumer, order.ID))
-	require.Zero(t, f.failureCount(order))
+	require.Zero(t, f.FailureCount(order))
 }
 
 func TestB6_FailureThatWasCountedInAdvanceOnlyAddsItsError(t *testing.T) {
 	f := newFixture(t)
-	f.fail(t.Context(), order, delivery.Details{CountsInAdvance: true})
-	f.fail(t.Context(), order, delivery.Details{CountsInAdvance: true})
-	require.Empty(t, f.history(order))
+	f.Fail(t.Context(), order, delivery.Details{CountsInAdvance: true})
+	f.Fail(t.Context(), order, delivery.Details{CountsInAdvance: true})
+	require.Empty(t, f.History(order))
 
 	failed := order.Postponed()
 	failed.Counted = true
 	failed.Error = "declined"
-	attempts, _, err := f.Protocol.Inbox.Postpone(t.Context(), failed, anHour, delivery.Details{MaxReturnedCount: 1})
+	attempts, _, err := f.Protocol.Inbox.Postpone(t.Context(), failed, inboxfixture.AnHour, delivery.Details{MaxReturnedCount: 1})
 
 	require.NoError(t, err)
 	require.Equal(t, 1, attempts, "the other count belongs to another delivery")
-	require.Equal(t, []string{"2 orders declined"}, f.column(`SELECT concat_ws(' ', attempts, topic, last_error) FROM inbox_failures`))
-	require.Equal(t, []string{"declined"}, f.history(order))
+	require.Equal(t, []string{"2 orders declined"}, f.Column(`SELECT concat_ws(' ', attempts, topic, last_error) FROM inbox_failures`))
+	require.Equal(t, []string{"declined"}, f.History(order))
 }
 
 func TestB6_UncountTakesBackOneAttempt(t *testing.T) {
@@ -54,25 +54,25 @@ func TestB6_UncountTakesBackOneAttempt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			for range test.count {
-				f.fail(t.Context(), order, delivery.Details{})
+				f.Fail(t.Context(), order, delivery.Details{})
 			}
 
 			require.NoError(t, f.Protocol.Inbox.Uncount(t.Context(), consumer, order.ID, test.retainFirstCount))
 
-			require.Equal(t, test.want, f.failureCount(order))
+			require.Equal(t, test.want, f.FailureCount(order))
 		})
 	}
 }
 
 func TestB6_UncountedPostponeReturnsTheCountUnchanged(t *testing.T) {
 	f := newFixture(t)
-	f.fail(t.Context(), order, delivery.Details{})
+	f.Fail(t.Context(), order, delivery.Details{})
 
-	attempts, _, err := f.Protocol.Inbox.Postpone(t.Context(), order.Postponed(), anHour, delivery.Details{Uncounted: true})
+	attempts, _, err := f.Protocol.Inbox.Postpone(t.Context(), order.Postponed(), inboxfixture.AnHour, delivery.Details{Uncounted: true})
 
 	require.NoError(t, err)
 	require.Equal(t, 1, attempts)
-	require.Equal(t, 1, f.failureCount(order))
+	require.Equal(t, 1, f.FailureCount(order))
 }
 
 func TestB6_EarlyFailureIsExcused(t *testing.T) {
@@ -89,13 +89,13 @@ func TestB6_EarlyFailureIsExcused(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
-				require.Equal(t, 1, f.fail(t.Context(), order, details), "the first failure always counts")
+				require.Equal(t, 1, f.Fail(t.Context(), order, details), "the first failure always counts")
 
 				time.Sleep(time.Hour - time.Second)
-				require.Equal(t, 1, f.fail(t.Context(), order, details))
+				require.Equal(t, 1, f.Fail(t.Context(), order, details))
 
 				time.Sleep(time.Second)
-				require.Equal(t, 2, f.fail(t.Context(), order, details))
+				require.Equal(t, 2, f.Fail(t.Context(), order, details))
 			})
 		})
 	}
@@ -107,7 +107,7 @@ func TestF1_PauseUsesUpNoGracePeriod(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
 				details := delivery.Details{Grace: time.Hour}
-				f.fail(t.Context(), order, details)
+				f.Fail(t.Context(), order, details)
 
 				pause := inbox.Pause{Name: consumer}
 				if isTimed {
@@ -122,10 +122,10 @@ func TestF1_PauseUsesUpNoGracePeriod(t *testing.T) {
 				}
 
 				time.Sleep(59 * time.Minute)
-				require.Equal(t, 1, f.fail(t.Context(), order, details))
+				require.Equal(t, 1, f.Fail(t.Context(), order, details))
 
 				time.Sleep(2 * time.Minute)
-				require.Equal(t, 2, f.fail(t.Context(), order, details))
+				require.Equal(t, 2, f.Fail(t.Context(), order, details))
 			})
 		})
 	}
@@ -134,14 +134,14 @@ func TestF1_PauseUsesUpNoGracePeriod(t *testing.T) {
 func TestB6_HigherCountOfTwoStoresApplies(t *testing.T) {
 	source, handlers := newFixture(t), newFixture(t)
 	source.Postpone(order, time.Hour)
-	ctx, _ := source.deliver(order)
+	ctx, _ := source.Deliver(order)
 
 	count, err := handlers.Protocol.FailureCount(ctx, order.Key())
 	require.NoError(t, err)
 	require.Equal(t, 1, count)
 
-	handlers.fail(ctx, order, delivery.Details{})
-	handlers.fail(ctx, order, delivery.Details{})
+	handlers.Fail(ctx, order, delivery.Details{})
+	handlers.Fail(ctx, order, delivery.Details{})
 	count, err = handlers.Protocol.FailureCount(ctx, order.Key())
 	require.NoError(t, err)
 	require.Equal(t, 2, count)
@@ -151,7 +151,7 @@ func TestD4_CountIsReadOnTheConnectionOfTheTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.DB.SetMaxOpenConns(1)
-		f.fail(t.Context(), order, delivery.Details{})
+		f.Fail(t.Context(), order, delivery.Details{})
 
 		require.NoError(t, f.DB.Work.Do(t.Context(), func(ctx context.Context) error {
 			count, err := f.Protocol.FailureCount(ctx, order.Key())
@@ -169,14 +169,14 @@ func TestB7_OnlyTheHandlersFailureMakesAStoredMessageRun(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			store(f)
-			ctx, _ := f.deliver(order)
+			ctx, _ := f.Deliver(order)
 
-			f.fail(ctx, order, delivery.Details{})
-			require.Equal(t, []string{"0"}, f.column(`SELECT must_run FROM inbox_stored`))
+			f.Fail(ctx, order, delivery.Details{})
+			require.Equal(t, []string{"0"}, f.Column(`SELECT must_run FROM inbox_stored`))
 
-			f.fail(ctx, order, delivery.Details{FailedInHandler: true})
-			require.Equal(t, []string{"1"}, f.column(`SELECT must_run FROM inbox_stored`))
-			require.Equal(t, []string{"1"}, f.column(`SELECT must_run FROM inbox_failures`))
+			f.Fail(ctx, order, delivery.Details{FailedInHandler: true})
+			require.Equal(t, []string{"1"}, f.Column(`SELECT must_run FROM inbox_stored`))
+			require.Equal(t, []string{"1"}, f.Column(`SELECT must_run FROM inbox_failures`))
 		})
 	}
 }
@@ -185,22 +185,22 @@ func TestF1_FailedMessageLeavesThePausedBacklog(t *testing.T) {
 	f := newFixture(t)
 	m := inboxfixture.Message{ID: "a", OrderingKey: rowformat.BacklogKey(inboxfixture.Topic)}
 	f.Postpone(m, time.Hour)
-	ctx, _ := f.deliver(m)
+	ctx, _ := f.Deliver(m)
 	const inBacklog = `SELECT message_id FROM inbox_stored WHERE ordering_key IS NOT NULL`
 
-	f.fail(ctx, m, delivery.Details{CountsInAdvance: true})
-	require.NotEmpty(t, f.column(inBacklog))
+	f.Fail(ctx, m, delivery.Details{CountsInAdvance: true})
+	require.NotEmpty(t, f.Column(inBacklog))
 
-	_, _, err := f.Protocol.Inbox.Postpone(ctx, m.Postponed(), anHour, delivery.Details{Uncounted: true})
+	_, _, err := f.Protocol.Inbox.Postpone(ctx, m.Postponed(), inboxfixture.AnHour, delivery.Details{Uncounted: true})
 	require.NoError(t, err)
-	require.Empty(t, f.column(inBacklog))
+	require.Empty(t, f.Column(inBacklog))
 }
 
 func TestA15_SuccessInAFailureCountForbidsTheHook(t *testing.T) {
 	for _, rowID := range []string{order.ID, "moved"} {
 		f := newFixture(t)
 		f.Postpone(order, time.Hour)
-		f.exec(`UPDATE inbox_failures SET had_success = 1`)
+		f.Exec(`UPDATE inbox_failures SET had_success = 1`)
 		dead, details := inboxfixture.Message{ID: rowID}.Dead()
 		details.Hook = func(context.Context, inbox.Dead) error { return nil }
 		if rowID != order.ID {

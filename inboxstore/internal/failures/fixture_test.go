@@ -1,18 +1,9 @@
 package failures_test
 
 import (
-	"context"
-	"crypto/rand"
 	"testing"
-	"time"
 
-	"github.com/stretchr/testify/require"
-
-	"github.com/watermill-inbox/watermill-inbox/inbox"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 )
 
 // fixture is an inbox whose tables a test can read and change. Its methods fail the test on an error.
@@ -30,98 +21,3 @@ var order = inboxfixture.Message{ID: "a", Payload: "order"}
 
 // conflict is a different message with the ID "a".
 var conflict = inboxfixture.Message{ID: "a", Payload: "refund"}
-
-func (f fixture) exec(query string, args ...any) {
-	f.t.Helper()
-
-	_, err := f.DB.ExecContext(f.t.Context(), query, args...)
-	require.NoError(f.t, err)
-}
-
-// column returns the only column of a query.
-func (f fixture) column(query string, args ...any) (values []string) {
-	f.t.Helper()
-
-	rows, err := f.DB.QueryContext(f.t.Context(), query, args...)
-	require.NoError(f.t, err)
-	defer rows.Close()
-
-	for rows.Next() {
-		var value string
-		require.NoError(f.t, rows.Scan(&value))
-		values = append(values, value)
-	}
-	require.NoError(f.t, rows.Err())
-	return values
-}
-
-func (f fixture) erase(id string) {
-	f.t.Helper()
-
-	_, err := f.Store.Erase(f.t.Context(), inbox.Erasure{Consumer: consumer, MessageID: id})
-	require.NoError(f.t, err)
-}
-
-func (f fixture) failureCount(m inboxfixture.Message) int {
-	f.t.Helper()
-
-	count, err := f.Protocol.FailureCount(f.t.Context(), m.Key())
-	require.NoError(f.t, err)
-	return count
-}
-
-// history returns the errors of a message's attempts, newest first.
-func (f fixture) history(m inboxfixture.Message) (causes []string) {
-	f.t.Helper()
-
-	attempts, err := f.Store.Attempts(f.t.Context(), consumer, m.ID)
-	require.NoError(f.t, err)
-	for _, attempt := range attempts {
-		causes = append(causes, attempt.Error)
-	}
-	return causes
-}
-
-// fail counts a failure of m, and returns its attempt number.
-func (f fixture) fail(ctx context.Context, m inboxfixture.Message, details delivery.Details) int {
-	f.t.Helper()
-
-	attempts, err := f.Protocol.Inbox.Fail(ctx, failureOf(m), details)
-	require.NoError(f.t, err)
-	return attempts
-}
-
-func failureOf(m inboxfixture.Message) delivery.Failure {
-	return delivery.Failure{Consumer: consumer, MessageID: m.ID, Topic: inboxfixture.Topic, Error: "failed"}
-}
-
-// anHour is a constant backoff.
-func anHour(int) time.Duration { return time.Hour }
-
-// deliver leases the stored row of m as a subscriber does, also if another delivery has leased it. It prefers the main
-// queue, and returns the context and the claim of the delivery. The key of the delivery is claim.Stored.Key.
-func (f fixture) deliver(m inboxfixture.Message) (context.Context, *rowclaim.Claim) {
-	f.t.Helper()
-
-	claim := &rowclaim.Claim{Store: f.Protocol.Inbox, Key: m.Key()}
-	claim.Lease.Receipt = rand.Text()
-
-	var queue, metadata string
-	err := f.DB.QueryRowContext(f.t.Context(), `
-		UPDATE inbox_stored SET state = 'leased', lease_owner = 'test', lease_token = ?, lease_until = ?
-		WHERE seq = (SELECT seq FROM inbox_stored WHERE message_id = ? AND finished_at IS NULL ORDER BY consumer)
-		RETURNING seq, consumer, metadata, rejections > 0, ordering_key IS NOT NULL`,
-		claim.Lease.Receipt, time.Now().Add(time.Hour).UnixMicro(), m.ID,
-	).Scan(&claim.Lease.Seq, &queue, &metadata, &claim.FailedBefore, &claim.HasOrderingKey)
-	require.NoError(f.t, err)
-
-	claim.InRetryQueue = rowformat.IsRetryQueue(queue)
-	claim.Stored.Claim = claim
-	claim.Stored.Key = claim.Key
-	if !claim.InRetryQueue {
-		claim.Stored.Key.Claim = claim
-	}
-	_, claim.Stored.Origin = rowformat.Parse(queue, m.ID, nil, metadata)
-
-	return &delivery.Delivery{Context: f.t.Context(), Stored: &claim.Stored}, claim
-}

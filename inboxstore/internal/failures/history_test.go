@@ -13,21 +13,21 @@ func TestE10_HistoryHasOneEntryForEachDelivery(t *testing.T) {
 	dead, details := order.Dead()
 	first := &delivery.Delivery{Context: t.Context()}
 
-	f.fail(first, order, delivery.Details{})
+	f.Fail(first, order, delivery.Details{})
 	require.NoError(t, f.Protocol.Inbox.Bury(first, dead, details))
-	require.Equal(t, []string{"failed"}, f.history(order))
+	require.Equal(t, []string{"failed"}, f.History(order))
 
 	dead.Error = "declined"
 	require.NoError(t, f.Protocol.Inbox.Bury(first, dead, details))
-	require.Equal(t, []string{"declined", "failed"}, f.history(order))
+	require.Equal(t, []string{"declined", "failed"}, f.History(order))
 }
 
 func TestF5_HistoryEntryHasTheTenantByWhichItIsErased(t *testing.T) {
 	f := newFixture(t)
 
-	f.fail(t.Context(), order, delivery.Details{Tenant: "acme"})
+	f.Fail(t.Context(), order, delivery.Details{Tenant: "acme"})
 
-	require.Equal(t, []string{"acme 1"}, f.column(`SELECT tenant_id || ' ' || attempt FROM inbox_schema_attempts`))
+	require.Equal(t, []string{"acme 1"}, f.Column(`SELECT tenant_id || ' ' || attempt FROM inbox_schema_attempts`))
 }
 
 func TestF5_HistoryOmitsADeliveryThatNoLongerRuns(t *testing.T) {
@@ -35,21 +35,21 @@ func TestF5_HistoryOmitsADeliveryThatNoLongerRuns(t *testing.T) {
 		f := newFixture(t)
 		f.Process(order)
 
-		f.fail(t.Context(), order, delivery.Details{})
+		f.Fail(t.Context(), order, delivery.Details{})
 
-		require.Empty(t, f.history(order))
+		require.Empty(t, f.History(order))
 	})
 
 	t.Run("lease lost", func(t *testing.T) {
 		f := newFixture(t)
 		f.Accept(order)
-		lost, _ := f.deliver(order)
-		current, _ := f.deliver(order)
+		lost, _ := f.Deliver(order)
+		current, _ := f.Deliver(order)
 
-		f.fail(lost, order, delivery.Details{})
-		require.Empty(t, f.history(order))
+		f.Fail(lost, order, delivery.Details{})
+		require.Empty(t, f.History(order))
 
-		f.fail(current, order, delivery.Details{})
-		require.Len(t, f.history(order), 1)
+		f.Fail(current, order, delivery.Details{})
+		require.Len(t, f.History(order), 1)
 	})
 }

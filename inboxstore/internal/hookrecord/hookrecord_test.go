@@ -10,10 +10,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
@@ -28,7 +28,7 @@ func (f fixture) succeed(ctx context.Context, m inboxfixture.Message) {
 // records describes the hook records of a consumer, as in "a compensated succeeded".
 func (f fixture) records(name string) []string {
 	f.t.Helper()
-	return f.column(`
+	return f.Column(`
 		SELECT message_id || iif(hook_skipped IS TRUE, '', ' compensated') || iif(had_success IS TRUE, ' succeeded', '')
 		FROM inbox_messages WHERE consumer = ? ORDER BY message_id`, rowformat.DeadHookConsumer(name))
 }
@@ -60,14 +60,14 @@ func TestA15_SuccessMarksTheRecordsOfTheMessage(t *testing.T) {
 	}{
 		"new":               {before: func(fixture) {}, succeeded: order, want: []string{"a succeeded"}},
 		"again":             {before: func(f fixture) { f.succeed(f.t.Context(), order) }, succeeded: order, want: []string{"a succeeded"}},
-		"compensated":       {before: func(f fixture) { f.compensate(order) }, succeeded: order, want: []string{"a compensated succeeded"}},
+		"compensated":       {before: func(f fixture) { f.Compensate(order) }, succeeded: order, want: []string{"a compensated succeeded"}},
 		"dead duplicate":    {before: func(f fixture) { f.Bury(resent) }, succeeded: payment, want: []string{"a succeeded", "b succeeded"}},
 		"processed":         {before: func(f fixture) { f.Process(order) }, succeeded: order},
 		"reused- row":       {before: func(f fixture) { f.Bury(reused) }, succeeded: reused, want: []string{reused.ID + " succeeded"}},
 		"erased reused- ID": {before: func(fixture) {}, succeeded: reused},
 		"a discarded duplicate holds the key": {succeeded: resent, want: []string{"a compensated", "b succeeded"}, before: func(f fixture) {
-			f.compensate(payment)
-			f.discard()
+			f.Compensate(payment)
+			f.Discard()
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -86,15 +86,15 @@ func TestB18_SuccessIsSharedWithTheIntakeUntilTheDiscard(t *testing.T) {
 		f := newFixture(t)
 		from := viaIntake
 		from.Sibling = sibling
-		f.acceptFromIntake(order, from)
-		ctx, _ := f.deliver(order)
+		f.AcceptFromIntake(order, from)
+		ctx, _ := f.Deliver(order)
 
 		f.succeed(ctx, order)
 		require.Equal(t, want, f.records(from.Consumer))
 
-		f.exec(`UPDATE inbox_stored SET lease_until = 1`)
-		f.giveUp()
-		f.discard()
+		f.Exec(`UPDATE inbox_stored SET lease_until = 1`)
+		f.GiveUp()
+		f.Discard()
 		require.Empty(t, f.records(from.Consumer))
 	}
 }
@@ -102,7 +102,7 @@ func TestB18_SuccessIsSharedWithTheIntakeUntilTheDiscard(t *testing.T) {
 func TestA15_SuccessIsStoredWhereTheRowIs(t *testing.T) {
 	source, handlers := newFixture(t), newFixture(t)
 	source.Accept(order)
-	ctx, _ := source.deliver(order)
+	ctx, _ := source.Deliver(order)
 
 	handlers.succeed(ctx, order)
 
@@ -116,7 +116,7 @@ func TestA15_DiscardForgetsASuccessButNoCommittedHook(t *testing.T) {
 		want   []string
 	}{
 		"dead":        {before: func(f fixture) { f.Bury(order) }},
-		"compensated": {before: func(f fixture) { f.compensate(order) }, want: []string{"a compensated"}},
+		"compensated": {before: func(f fixture) { f.Compensate(order) }, want: []string{"a compensated"}},
 		"another row has the ID": {want: []string{"a succeeded"}, before: func(f fixture) {
 			f.Postpone(conflict, time.Hour)
 			require.NoError(f.t, f.Protocol.Bury(f.t.Context(), inbox.Dead{Consumer: consumer, MessageID: order.ID}))
@@ -125,7 +125,7 @@ func TestA15_DiscardForgetsASuccessButNoCommittedHook(t *testing.T) {
 			f.Bury(order)
 			copied := inboxfixture.Message{ID: "a#" + strings.Repeat("0", 26)}
 			details := delivery.Details{Broker: true, GeneratedID: true}
-			_, _, err := f.Protocol.Inbox.Postpone(f.t.Context(), copied.Postponed(), anHour, details)
+			_, _, err := f.Protocol.Inbox.Postpone(f.t.Context(), copied.Postponed(), inboxfixture.AnHour, details)
 			require.NoError(f.t, err)
 		}},
 	} {
@@ -134,7 +134,7 @@ func TestA15_DiscardForgetsASuccessButNoCommittedHook(t *testing.T) {
 			test.before(f)
 			f.succeed(t.Context(), order)
 
-			f.discard()
+			f.Discard()
 
 			require.Equal(t, test.want, f.records(consumer))
 		})
@@ -144,23 +144,23 @@ func TestA15_DiscardForgetsASuccessButNoCommittedHook(t *testing.T) {
 func TestA15_GiveUpMovesSuccessesOutOfTheFailureCounts(t *testing.T) {
 	f := newFixture(t)
 	f.Postpone(order, time.Hour)
-	f.exec(`UPDATE inbox_failures SET had_success = 1`)
+	f.Exec(`UPDATE inbox_failures SET had_success = 1`)
 	f.Postpone(resent, time.Hour)
 
-	f.giveUp()
+	f.GiveUp()
 
 	require.Equal(t, []string{"a succeeded"}, f.records(consumer))
 }
 
 func TestB14_HookCommitsOnceAlsoAcrossARename(t *testing.T) {
 	f := newFixture(t)
-	require.True(t, f.compensate(payment))
-	require.False(t, f.compensate(resent))
+	require.True(t, f.Compensate(payment))
+	require.False(t, f.Compensate(resent))
 
-	f.rename("old")
+	f.Rename("old")
 
-	require.False(t, f.compensate(resent))
-	require.True(t, f.compensate(inboxfixture.Message{ID: "unrelated"}))
+	require.False(t, f.Compensate(resent))
+	require.True(t, f.Compensate(inboxfixture.Message{ID: "unrelated"}))
 }
 
 func TestB14_HookSparesAnEstimatedKeyThatIsProcessed(t *testing.T) {
@@ -177,7 +177,7 @@ func TestB14_HookSparesAnEstimatedKeyThatIsProcessed(t *testing.T) {
 			f := newFixture(t)
 			f.Process(test.processed)
 			if test.renamed {
-				f.rename("old")
+				f.Rename("old")
 			}
 			dead, details := resent.Dead()
 			details.KeyConfirmed = false
@@ -217,7 +217,7 @@ func TestB14_RecordShowsHowAHookHasEndedItsTransaction(t *testing.T) {
 			var hookErr delivery.DeadHookError
 			require.ErrorAs(t, err, &hookErr)
 			require.Equal(t, wantDead, hookErr.Committed)
-			require.Equal(t, wantDead, len(f.stored()) == 1)
+			require.Equal(t, wantDead, len(f.Stored()) == 1)
 		})
 	}
 }
@@ -226,7 +226,7 @@ func TestB18_CompletionOfALeasedIntakeForgetsItsSuccess(t *testing.T) {
 	f := newFixture(t)
 	require.NoError(t, f.Protocol.StoreSuccess(t.Context(), viaIntake.Key()))
 
-	f.acceptAsIntake(order, delivery.IntakeOptions{Intake: viaIntake, CompletesLease: true})
+	f.AcceptAsIntake(order, delivery.IntakeOptions{Intake: viaIntake, CompletesLease: true})
 
 	require.Empty(t, f.records(viaIntake.Consumer))
 }

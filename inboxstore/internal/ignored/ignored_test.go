@@ -9,9 +9,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
@@ -21,12 +21,12 @@ func (f fixture) postponeAfterHandler(m inboxfixture.Message) {
 
 	details := inboxtest.BrokerDetails()
 	details.FailedInHandler = true
-	_, _, err := f.Protocol.Inbox.Postpone(f.t.Context(), m.Postponed(), anHour, details)
+	_, _, err := f.Protocol.Inbox.Postpone(f.t.Context(), m.Postponed(), inboxfixture.AnHour, details)
 	require.NoError(f.t, err)
 }
 
 func TestB7_HistorySaysWhetherThisMessageMustRun(t *testing.T) {
-	failInHandler := func(f fixture) { f.fail(f.t.Context(), payment, delivery.Details{FailedInHandler: true}) }
+	failInHandler := func(f fixture) { f.Fail(f.t.Context(), payment, delivery.Details{FailedInHandler: true}) }
 	otherContent := payment
 	otherContent.Payload = "other"
 	otherTenant := payment
@@ -46,13 +46,13 @@ func TestB7_HistorySaysWhetherThisMessageMustRun(t *testing.T) {
 		}},
 		"dead without a digest": {want: delivery.History{MustRun: true}, setup: func(f fixture) {
 			f.Bury(payment)
-			f.exec(`UPDATE inbox_stored SET digest = NULL`)
+			f.Exec(`UPDATE inbox_stored SET digest = NULL`)
 		}},
 		"other content is retrying":  {setup: func(f fixture) { f.postponeAfterHandler(otherContent) }},
 		"another tenant is retrying": {setup: func(f fixture) { f.postponeAfterHandler(otherTenant) }},
 		"other content is dead without a digest": {setup: func(f fixture) {
 			f.Bury(otherContent)
-			f.exec(`UPDATE inbox_stored SET digest = NULL`)
+			f.Exec(`UPDATE inbox_stored SET digest = NULL`)
 		}},
 		"failed beside other dead content": {want: delivery.History{MustRun: true, HasCount: true}, setup: func(f fixture) {
 			f.Bury(otherContent)
@@ -91,8 +91,8 @@ func TestB7_DroppedMessagesLeaveNoRecord(t *testing.T) {
 	handled := inboxfixture.Message{ID: "handled"}
 	failed := inboxfixture.Message{ID: "failed"}
 	f.postponeAfterHandler(failed)
-	f.acceptFromIntake(order, rowformat.Intake{Consumer: "intake", MessageID: "a"})
-	_, accepted := f.deliver(order)
+	f.AcceptFromIntake(order, rowformat.Intake{Consumer: "intake", MessageID: "a"})
+	_, accepted := f.Deliver(order)
 	ignored := []inbox.Key{fresh.Key(), accepted.Stored.Key, failed.Key()}
 
 	var histories []delivery.History
@@ -107,6 +107,6 @@ func TestB7_DroppedMessagesLeaveNoRecord(t *testing.T) {
 
 	require.NoError(t, err)
 	require.Equal(t, []delivery.History{{}, {}, {MustRun: true, HasCount: true}}, histories)
-	require.Equal(t, []string{"handled"}, f.column(`SELECT message_id FROM inbox_messages`))
-	require.Equal(t, []string{"retry failed accepted"}, f.stored())
+	require.Equal(t, []string{"handled"}, f.Column(`SELECT message_id FROM inbox_messages`))
+	require.Equal(t, []string{"retry failed accepted"}, f.Stored())
 }

@@ -1,14 +1,9 @@
 package inboxtx_test
 
 import (
-	"context"
 	"testing"
 
-	"github.com/stretchr/testify/require"
-
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 )
 
 // fixture is an inbox whose tables a test can read and change. Its methods fail the test on an error.
@@ -26,65 +21,3 @@ var order = inboxfixture.Message{ID: "a", Payload: "order"}
 
 // payment is a message with a tenant and an idempotency key.
 var payment = inboxfixture.Message{ID: "a", Payload: "payment", Tenant: "acme", IdempotencyKey: "k"}
-
-func (f fixture) exec(query string, args ...any) {
-	f.t.Helper()
-
-	_, err := f.DB.ExecContext(f.t.Context(), query, args...)
-	require.NoError(f.t, err)
-}
-
-// column returns the only column of a query.
-func (f fixture) column(query string, args ...any) (values []string) {
-	f.t.Helper()
-
-	rows, err := f.DB.QueryContext(f.t.Context(), query, args...)
-	require.NoError(f.t, err)
-	defer rows.Close()
-
-	for rows.Next() {
-		var value string
-		require.NoError(f.t, rows.Scan(&value))
-		values = append(values, value)
-	}
-	require.NoError(f.t, rows.Err())
-	return values
-}
-
-// stored describes each stored row, as in "a dead", or "retry a accepted" for one in the retry queue.
-func (f fixture) stored() []string {
-	f.t.Helper()
-	return f.column(`SELECT iif(consumer = ?, '', 'retry ') || message_id || ' ' || state FROM inbox_stored ORDER BY seq`, consumer)
-}
-
-func (f fixture) failureCount(m inboxfixture.Message) int {
-	f.t.Helper()
-
-	count, err := f.Protocol.FailureCount(f.t.Context(), m.Key())
-	require.NoError(f.t, err)
-	return count
-}
-
-// fail counts a failure of m, and returns its attempt number.
-func (f fixture) fail(ctx context.Context, m inboxfixture.Message, details delivery.Details) int {
-	f.t.Helper()
-
-	attempts, err := f.Protocol.Inbox.Fail(ctx, failureOf(m), details)
-	require.NoError(f.t, err)
-	return attempts
-}
-
-func failureOf(m inboxfixture.Message) delivery.Failure {
-	return delivery.Failure{Consumer: consumer, MessageID: m.ID, Topic: inboxfixture.Topic, Error: "failed"}
-}
-
-// acceptFromIntake leaves the rows of a message that an intake has stored, except for its reservations.
-func (f fixture) acceptFromIntake(m inboxfixture.Message, from rowformat.Intake) {
-	f.t.Helper()
-
-	f.Accept(m)
-	metadata := rowformat.Encode(consumer, m.ID, m.Envelope().Message, rowformat.Origin{Intake: &from})
-	f.exec(`UPDATE inbox_stored SET metadata = ? WHERE message_id = ?`, metadata, m.ID)
-	f.exec(`INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key) VALUES (?, ?, ?, nullif(?, ''))`,
-		from.Consumer, from.MessageID, from.Tenant, from.IdempotencyKey)
-}

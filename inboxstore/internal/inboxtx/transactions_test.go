@@ -44,22 +44,22 @@ func TestB6_SeparateWriteOutlastsTheTransactionOfItsContext(t *testing.T) {
 	var ended context.Context
 	f.rollBack(func(ctx context.Context) { ended = context.WithoutCancel(ctx) })
 
-	f.fail(ended, order, delivery.Details{})
+	f.Fail(ended, order, delivery.Details{})
 
-	require.Equal(t, 1, f.failureCount(order))
+	require.Equal(t, 1, f.FailureCount(order))
 }
 
 func TestB2_WriteInSavepointSharesTheFateOfItsTransaction(t *testing.T) {
 	f := newFixture(t)
 	from := rowformat.Intake{Consumer: "intake", MessageID: "a"}
-	f.acceptFromIntake(order, from)
+	f.AcceptFromIntake(order, from)
 	retain := func(ctx context.Context) error { return f.Protocol.Intakes().Retain(ctx, consumer, order.ID, from) }
 
 	f.rollBack(func(ctx context.Context) { require.NoError(t, retain(ctx)) })
-	require.NotContains(t, f.column(`SELECT metadata FROM inbox_stored`)[0], "retained")
+	require.NotContains(t, f.Column(`SELECT metadata FROM inbox_stored`)[0], "retained")
 
 	require.NoError(t, f.DB.Work.Do(t.Context(), retain))
-	require.Contains(t, f.column(`SELECT metadata FROM inbox_stored`)[0], "retained")
+	require.Contains(t, f.Column(`SELECT metadata FROM inbox_stored`)[0], "retained")
 }
 
 // transactionsOnly is a driver that cannot query without a transaction.
@@ -86,10 +86,10 @@ func TestLockLimiterReturnsTheResultOfItsFunction(t *testing.T) {
 		return err
 	}
 
-	f.exec(`CREATE TRIGGER broken BEFORE UPDATE ON inbox_stored BEGIN SELECT RAISE(ABORT, 'broken table'); END`)
+	f.Exec(`CREATE TRIGGER broken BEFORE UPDATE ON inbox_stored BEGIN SELECT RAISE(ABORT, 'broken table'); END`)
 	require.ErrorContains(t, f.DB.Work.Do(t.Context(), cancel), "broken table")
 
-	f.exec(`DROP TRIGGER broken`)
+	f.Exec(`DROP TRIGGER broken`)
 	require.NoError(t, f.DB.Work.Do(t.Context(), cancel))
-	require.Equal(t, []string{"a canceled"}, f.stored())
+	require.Equal(t, []string{"a canceled"}, f.Stored())
 }

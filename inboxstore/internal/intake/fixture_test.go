@@ -1,18 +1,9 @@
 package intake_test
 
 import (
-	"context"
-	"crypto/rand"
-	"strconv"
 	"testing"
-	"time"
 
-	"github.com/stretchr/testify/require"
-
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 )
 
 // fixture is an inbox whose tables a test can read and change. Its methods fail the test on an error.
@@ -30,105 +21,3 @@ var order = inboxfixture.Message{ID: "a", Payload: "order"}
 
 // resent is a duplicate of payment under another ID.
 var resent = inboxfixture.Message{ID: "b", Payload: "payment", Tenant: "acme", IdempotencyKey: "k"}
-
-func (f fixture) exec(query string, args ...any) {
-	f.t.Helper()
-
-	_, err := f.DB.ExecContext(f.t.Context(), query, args...)
-	require.NoError(f.t, err)
-}
-
-// column returns the only column of a query.
-func (f fixture) column(query string, args ...any) (values []string) {
-	f.t.Helper()
-
-	rows, err := f.DB.QueryContext(f.t.Context(), query, args...)
-	require.NoError(f.t, err)
-	defer rows.Close()
-
-	for rows.Next() {
-		var value string
-		require.NoError(f.t, rows.Scan(&value))
-		values = append(values, value)
-	}
-	require.NoError(f.t, rows.Err())
-	return values
-}
-
-// inboxRows returns the IDs of a consumer's inbox rows.
-func (f fixture) inboxRows(name string) []string {
-	f.t.Helper()
-	return f.column(`SELECT message_id FROM inbox_messages WHERE consumer = ? ORDER BY message_id`, name)
-}
-
-// seqs returns the numbers of all stored rows.
-func (f fixture) seqs() (seqs []int64) {
-	f.t.Helper()
-
-	for _, text := range f.column(`SELECT seq FROM inbox_stored ORDER BY seq`) {
-		seq, err := strconv.ParseInt(text, 10, 64)
-		require.NoError(f.t, err)
-		seqs = append(seqs, seq)
-	}
-	return seqs
-}
-
-// replay replays every dead row by its number.
-func (f fixture) replay() {
-	f.t.Helper()
-
-	_, err := f.Store.ReplayDead(f.t.Context(), f.seqs()...)
-	require.NoError(f.t, err)
-}
-
-// deliver leases the stored row of m as a subscriber does, also if another delivery has leased it. It prefers the main
-// queue, and returns the context and the claim of the delivery. The key of the delivery is claim.Stored.Key.
-func (f fixture) deliver(m inboxfixture.Message) (context.Context, *rowclaim.Claim) {
-	f.t.Helper()
-
-	claim := &rowclaim.Claim{Store: f.Protocol.Inbox, Key: m.Key()}
-	claim.Lease.Receipt = rand.Text()
-
-	var queue, metadata string
-	err := f.DB.QueryRowContext(f.t.Context(), `
-		UPDATE inbox_stored SET state = 'leased', lease_owner = 'test', lease_token = ?, lease_until = ?
-		WHERE seq = (SELECT seq FROM inbox_stored WHERE message_id = ? AND finished_at IS NULL ORDER BY consumer)
-		RETURNING seq, consumer, metadata, rejections > 0, ordering_key IS NOT NULL`,
-		claim.Lease.Receipt, time.Now().Add(time.Hour).UnixMicro(), m.ID,
-	).Scan(&claim.Lease.Seq, &queue, &metadata, &claim.FailedBefore, &claim.HasOrderingKey)
-	require.NoError(f.t, err)
-
-	claim.InRetryQueue = rowformat.IsRetryQueue(queue)
-	claim.Stored.Claim = claim
-	claim.Stored.Key = claim.Key
-	if !claim.InRetryQueue {
-		claim.Stored.Key.Claim = claim
-	}
-	_, claim.Stored.Origin = rowformat.Parse(queue, m.ID, nil, metadata)
-
-	return &delivery.Delivery{Context: f.t.Context(), Stored: &claim.Stored}, claim
-}
-
-// lease takes the lease of a new message for an hour, as a handler in leased mode does.
-func (f fixture) lease(m inboxfixture.Message) (lease delivery.Lease) {
-	f.t.Helper()
-
-	err := f.DB.Work.Do(f.t.Context(), func(ctx context.Context) (err error) {
-		_, lease, err = f.Protocol.TakeLease(ctx, m.Key(), time.Hour)
-		return err
-	})
-	require.NoError(f.t, err)
-	require.NotEmpty(f.t, lease.Receipt)
-	return lease
-}
-
-// acceptFromIntake leaves the rows of a message that an intake has stored, except for its reservations.
-func (f fixture) acceptFromIntake(m inboxfixture.Message, from rowformat.Intake) {
-	f.t.Helper()
-
-	f.Accept(m)
-	metadata := rowformat.Encode(consumer, m.ID, m.Envelope().Message, rowformat.Origin{Intake: &from})
-	f.exec(`UPDATE inbox_stored SET metadata = ? WHERE message_id = ?`, metadata, m.ID)
-	f.exec(`INSERT INTO inbox_messages (consumer, message_id, tenant_id, idempotency_key) VALUES (?, ?, ?, nullif(?, ''))`,
-		from.Consumer, from.MessageID, from.Tenant, from.IdempotencyKey)
-}

@@ -36,14 +36,14 @@ func (f fixture) restore(from *rowformat.Intake) (restored bool) {
 }
 
 func (f fixture) reservations() []string {
-	return slices.DeleteFunc(f.inboxRows(consumer), func(id string) bool { return !rowformat.IsReservation(id) })
+	return slices.DeleteFunc(f.InboxRows(consumer), func(id string) bool { return !rowformat.IsReservation(id) })
 }
 
 // die lets a delivery of order end as dead.
 func (f fixture) die() {
 	f.t.Helper()
 
-	ctx, _ := f.deliver(order)
+	ctx, _ := f.Deliver(order)
 	dead, details := order.Dead()
 	require.NoError(f.t, f.Protocol.Inbox.Bury(ctx, dead, details))
 }
@@ -54,16 +54,16 @@ func (f fixture) retain(from rowformat.Intake) error {
 
 func TestB18_MessageReservesItsIDAndKeyUnlessItIsDead(t *testing.T) {
 	f := newFixture(t)
-	f.acceptFromIntake(order, viaIntake())
+	f.AcceptFromIntake(order, viaIntake())
 	require.True(t, f.restore(new(viaIntake())))
 	require.Equal(t, inbox.Duplicate, f.Process(resent))
 
 	f.die()
-	require.Empty(t, f.inboxRows("intake"))
+	require.Empty(t, f.InboxRows("intake"))
 	require.Empty(t, f.reservations())
 
-	f.replay()
-	require.Equal(t, []string{"a"}, f.inboxRows("intake"))
+	f.Replay()
+	require.Equal(t, []string{"a"}, f.InboxRows("intake"))
 	require.Len(t, f.reservations(), 2)
 }
 
@@ -73,11 +73,11 @@ func TestB18_DeathDeletesTheIntakesFailureCountUnlessARetryNeedsIt(t *testing.T)
 		failed := delivery.Postponed{Key: inbox.Key{Consumer: "intake", MessageID: "a"}}
 		_, _, err := f.Protocol.Postpone(t.Context(), failed, func(int) time.Duration { return wait })
 		require.NoError(t, err)
-		f.acceptFromIntake(order, viaIntake())
+		f.AcceptFromIntake(order, viaIntake())
 
 		f.die()
 
-		require.Equal(t, want, f.column(`SELECT consumer FROM inbox_failures`))
+		require.Equal(t, want, f.Column(`SELECT consumer FROM inbox_failures`))
 	}
 }
 
@@ -87,11 +87,11 @@ func TestB18_RestoreTakesNothingIfAnotherMessageHasTheKey(t *testing.T) {
 		wantRows []string
 	}{
 		"in the intake": {wantRows: []string{"b"}, setup: func(f fixture) {
-			f.exec(`INSERT INTO inbox_messages (consumer, message_id, idempotency_key) VALUES ('intake', 'b', 'k')`)
+			f.Exec(`INSERT INTO inbox_messages (consumer, message_id, idempotency_key) VALUES ('intake', 'b', 'k')`)
 		}},
 		"in the target": {setup: func(f fixture) { f.Process(resent) }},
 		"in the target, beside a retained row": {wantRows: []string{"a"}, setup: func(f fixture) {
-			f.exec(`INSERT INTO inbox_messages (consumer, message_id, idempotency_key) VALUES ('intake', 'a', 'k')`)
+			f.Exec(`INSERT INTO inbox_messages (consumer, message_id, idempotency_key) VALUES ('intake', 'a', 'k')`)
 			f.Process(resent)
 		}},
 	} {
@@ -101,7 +101,7 @@ func TestB18_RestoreTakesNothingIfAnotherMessageHasTheKey(t *testing.T) {
 
 			require.False(t, f.restore(new(viaIntake())))
 
-			require.Equal(t, test.wantRows, f.inboxRows("intake"))
+			require.Equal(t, test.wantRows, f.InboxRows("intake"))
 			require.Empty(t, f.reservations())
 		})
 	}
@@ -121,12 +121,12 @@ func TestB18_IntakeWithoutDeduplicationHasNothingToRestore(t *testing.T) {
 
 	require.True(t, f.restore(&rowformat.Intake{Consumer: "intake"}))
 
-	require.Empty(t, f.inboxRows("intake"))
+	require.Empty(t, f.InboxRows("intake"))
 }
 
 func TestB18_KeyOfARunningMessageCannotBeReservedYet(t *testing.T) {
 	f := newFixture(t)
-	f.lease(resent)
+	f.Lease(resent)
 
 	require.ErrorIs(t, f.retain(viaIntake()), inbox.ErrInFlight)
 }
@@ -140,7 +140,7 @@ func TestB18_ReturnedMessageIsNoDuplicateInTheIntake(t *testing.T) {
 		"published":     {},
 		"publish fails": {publishErr: context.Canceled, after: []string{"a"}},
 		"lease is lost": {
-			change: func(f fixture, _ *rowclaim.Claim) { f.deliver(order) },
+			change: func(f fixture, _ *rowclaim.Claim) { f.Deliver(order) },
 			during: []string{"a"}, after: []string{"a"},
 		},
 		"from the retry queue": {
@@ -150,8 +150,8 @@ func TestB18_ReturnedMessageIsNoDuplicateInTheIntake(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
-			f.acceptFromIntake(order, viaIntake())
-			ctx, claim := f.deliver(order)
+			f.AcceptFromIntake(order, viaIntake())
+			ctx, claim := f.Deliver(order)
 			ctx, cancel := context.WithCancel(ctx)
 			defer cancel()
 			if test.change != nil {
@@ -161,14 +161,14 @@ func TestB18_ReturnedMessageIsNoDuplicateInTheIntake(t *testing.T) {
 			var published bool
 			err := f.intakes().Return(ctx, claim, func() error {
 				published = true
-				require.Equal(t, test.during, f.inboxRows("intake"))
+				require.Equal(t, test.during, f.InboxRows("intake"))
 				cancel()
 				return test.publishErr
 			})
 
 			require.ErrorIs(t, err, test.publishErr)
 			require.True(t, published)
-			require.Equal(t, test.after, f.inboxRows("intake"))
+			require.Equal(t, test.after, f.InboxRows("intake"))
 		})
 	}
 }
@@ -184,12 +184,12 @@ func TestB18_OnlyTheRetainedRowOfTheSameMessageOutlastsItsDeath(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
-			f.acceptFromIntake(order, viaIntake())
+			f.AcceptFromIntake(order, viaIntake())
 
 			require.NoError(t, f.retain(test.retained))
 			f.die()
 
-			require.Equal(t, test.want, f.inboxRows("intake"))
+			require.Equal(t, test.want, f.InboxRows("intake"))
 			require.Empty(t, f.reservations())
 		})
 	}
@@ -200,7 +200,7 @@ func TestB18_RetainRestoresTheRowOfASkippedMessage(t *testing.T) {
 
 	require.NoError(t, f.retain(viaIntake()))
 
-	require.Equal(t, []string{"a"}, f.inboxRows("intake"))
+	require.Equal(t, []string{"a"}, f.InboxRows("intake"))
 }
 
 func TestB18_RetainFailsWhileADeliveryHasReadTheRowWithoutTheFlag(t *testing.T) {
@@ -208,8 +208,8 @@ func TestB18_RetainFailsWhileADeliveryHasReadTheRowWithoutTheFlag(t *testing.T) 
 		f := newFixture(t)
 		from := viaIntake()
 		from.Retained = retained
-		f.acceptFromIntake(order, from)
-		f.deliver(order)
+		f.AcceptFromIntake(order, from)
+		f.Deliver(order)
 
 		require.ErrorIs(t, f.retain(from), want)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 )
 
 // take tries to lease m for an hour.
@@ -37,7 +37,7 @@ func (f fixture) renew(lease delivery.Lease, d time.Duration) error {
 func TestA6_LeaseExcludesOtherDeliveriesForItsDuration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		lease := f.lease(order)
+		lease := f.Lease(order)
 
 		outcome, denied, _ := f.take(t.Context(), order)
 		require.Equal(t, inbox.InFlight, outcome)
@@ -52,7 +52,7 @@ func TestA6_LeaseExcludesOtherDeliveriesForItsDuration(t *testing.T) {
 
 func TestA15_CompletedMessageIsADuplicate(t *testing.T) {
 	f := newFixture(t)
-	require.NoError(t, f.end(f.Protocol.CompleteLease, payment.Key(), f.lease(payment)))
+	require.NoError(t, f.end(f.Protocol.CompleteLease, payment.Key(), f.Lease(payment)))
 
 	outcome, lease, first := f.take(t.Context(), resent)
 
@@ -64,7 +64,7 @@ func TestA15_CompletedMessageIsADuplicate(t *testing.T) {
 func TestA15_ReleasedMessageRunsAgain(t *testing.T) {
 	f := newFixture(t)
 
-	require.NoError(t, f.end(f.Protocol.ReleaseLease, order.Key(), f.lease(order)))
+	require.NoError(t, f.end(f.Protocol.ReleaseLease, order.Key(), f.Lease(order)))
 
 	require.Equal(t, inbox.Fresh, f.Process(order))
 }
@@ -72,9 +72,9 @@ func TestA15_ReleasedMessageRunsAgain(t *testing.T) {
 func TestA15_LostLeaseChangesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		lost := f.lease(order)
+		lost := f.Lease(order)
 		time.Sleep(2 * time.Hour)
-		current := f.lease(order)
+		current := f.Lease(order)
 		dead, details := order.Dead()
 		details.Lease = lost
 
@@ -91,17 +91,17 @@ func TestA15_LostLeaseChangesNothing(t *testing.T) {
 func TestA15_ReleaseLeavesAnAcceptedMessageToItsSubscriber(t *testing.T) {
 	f := newFixture(t)
 	f.Accept(order)
-	_, claim := f.deliver(order)
+	_, claim := f.Deliver(order)
 
 	require.NoError(t, f.end(f.Protocol.ReleaseLease, claim.Stored.Key, delivery.Lease{}))
 
 	require.True(t, claim.RolledBack())
-	require.Equal(t, []string{"a"}, f.inboxRows(consumer))
+	require.Equal(t, []string{"a"}, f.InboxRows(consumer))
 }
 
 func TestB14_DuplicateOfCompensatedMessageGetsNoLease(t *testing.T) {
 	f := newFixture(t)
-	f.compensate(order)
+	f.Compensate(order)
 	withDeadHook := &delivery.Delivery{Context: t.Context()}
 	withDeadHook.CheckHookRecords(consumer)
 

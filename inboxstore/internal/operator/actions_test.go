@@ -10,9 +10,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 )
 
 type rowAction func(*inboxstore.Store, context.Context, ...int64) (inboxstore.Changed, error)

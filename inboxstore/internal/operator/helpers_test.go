@@ -13,7 +13,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 

@@ -1,22 +1,9 @@
 package ordering_test
 
 import (
-	"context"
-	"crypto/rand"
-	"strconv"
 	"testing"
-	"testing/synctest"
-	"time"
 
-	"github.com/ThreeDotsLabs/watermill"
-	"github.com/ThreeDotsLabs/watermill/message"
-	"github.com/stretchr/testify/require"
-
-	"github.com/watermill-inbox/watermill-inbox/inboxstore"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
-	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 )
 
 // fixture is an inbox whose tables a test can read and change. Its methods fail the test on an error.
@@ -37,95 +24,3 @@ var conflict = inboxfixture.Message{ID: "a", Payload: "refund"}
 
 // payment is a message with a tenant and an idempotency key.
 var payment = inboxfixture.Message{ID: "a", Payload: "payment", Tenant: "acme", IdempotencyKey: "k"}
-
-func (f fixture) exec(query string, args ...any) {
-	f.t.Helper()
-
-	_, err := f.DB.ExecContext(f.t.Context(), query, args...)
-	require.NoError(f.t, err)
-}
-
-// column returns the only column of a query.
-func (f fixture) column(query string, args ...any) (values []string) {
-	f.t.Helper()
-
-	rows, err := f.DB.QueryContext(f.t.Context(), query, args...)
-	require.NoError(f.t, err)
-	defer rows.Close()
-
-	for rows.Next() {
-		var value string
-		require.NoError(f.t, rows.Scan(&value))
-		values = append(values, value)
-	}
-	require.NoError(f.t, rows.Err())
-	return values
-}
-
-// stored describes each stored row, as in "a dead", or "retry a accepted" for one in the retry queue.
-func (f fixture) stored() []string {
-	f.t.Helper()
-	return f.column(`SELECT iif(consumer = ?, '', 'retry ') || message_id || ' ' || state FROM inbox_stored ORDER BY seq`, consumer)
-}
-
-// seqs returns the numbers of all stored rows.
-func (f fixture) seqs() (seqs []int64) {
-	f.t.Helper()
-
-	for _, text := range f.column(`SELECT seq FROM inbox_stored ORDER BY seq`) {
-		seq, err := strconv.ParseInt(text, 10, 64)
-		require.NoError(f.t, err)
-		seqs = append(seqs, seq)
-	}
-	return seqs
-}
-
-// replay replays every dead row by its number.
-func (f fixture) replay() {
-	f.t.Helper()
-
-	_, err := f.Store.ReplayDead(f.t.Context(), f.seqs()...)
-	require.NoError(f.t, err)
-}
-
-// deliver leases the stored row of m as a subscriber does, also if another delivery has leased it. It prefers the main
-// queue, and returns the context and the claim of the delivery. The key of the delivery is claim.Stored.Key.
-func (f fixture) deliver(m inboxfixture.Message) (context.Context, *rowclaim.Claim) {
-	f.t.Helper()
-
-	claim := &rowclaim.Claim{Store: f.Protocol.Inbox, Key: m.Key()}
-	claim.Lease.Receipt = rand.Text()
-
-	var queue, metadata string
-	err := f.DB.QueryRowContext(f.t.Context(), `
-		UPDATE inbox_stored SET state = 'leased', lease_owner = 'test', lease_token = ?, lease_until = ?
-		WHERE seq = (SELECT seq FROM inbox_stored WHERE message_id = ? AND finished_at IS NULL ORDER BY consumer)
-		RETURNING seq, consumer, metadata, rejections > 0, ordering_key IS NOT NULL`,
-		claim.Lease.Receipt, time.Now().Add(time.Hour).UnixMicro(), m.ID,
-	).Scan(&claim.Lease.Seq, &queue, &metadata, &claim.FailedBefore, &claim.HasOrderingKey)
-	require.NoError(f.t, err)
-
-	claim.InRetryQueue = rowformat.IsRetryQueue(queue)
-	claim.Stored.Claim = claim
-	claim.Stored.Key = claim.Key
-	if !claim.InRetryQueue {
-		claim.Stored.Key.Claim = claim
-	}
-	_, claim.Stored.Origin = rowformat.Parse(queue, m.ID, nil, metadata)
-
-	return &delivery.Delivery{Context: f.t.Context(), Stored: &claim.Stored}, claim
-}
-
-// subscribe starts a subscriber that polls rarely, and waits until it is idle. It needs a synctest bubble.
-func (f fixture) subscribe(ctx context.Context) <-chan *message.Message {
-	f.t.Helper()
-
-	subscriber, err := inboxstore.NewSubscriber(f.Store, inboxstore.SubscriberConfig{Poll: time.Hour, Logger: watermill.NopLogger{}})
-	require.NoError(f.t, err)
-	f.t.Cleanup(func() { require.NoError(f.t, subscriber.Close()) })
-
-	messages, err := subscriber.Subscribe(ctx, consumer)
-	require.NoError(f.t, err)
-	synctest.Wait()
-	return messages
-}

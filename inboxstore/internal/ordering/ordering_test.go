@@ -9,10 +9,10 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/broker"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
@@ -64,7 +64,7 @@ func TestB13_MessageWaitsOnlyBehindAnUnfinishedOneWithItsKey(t *testing.T) {
 			kept, err := f.behind(t.Context(), next, delivery.BehindOptions{})
 
 			require.NoError(t, err)
-			require.Equal(t, test.want, f.stored())
+			require.Equal(t, test.want, f.Stored())
 			require.Equal(t, slices.Contains(test.want, "retry next accepted"), kept)
 		})
 	}
@@ -73,7 +73,7 @@ func TestB13_MessageWaitsOnlyBehindAnUnfinishedOneWithItsKey(t *testing.T) {
 func TestB13_StoredMessageIsAlreadyInOrder(t *testing.T) {
 	f := newFixture(t)
 	f.Accept(head)
-	ctx, _ := f.deliver(head)
+	ctx, _ := f.Deliver(head)
 
 	kept, err := f.behind(ctx, head, delivery.BehindOptions{})
 
@@ -117,7 +117,7 @@ func TestA4_B11_OptionsDecideWhetherAnUnblockedMessageIsKept(t *testing.T) {
 func TestB11_RedeliveryIsNotAckedWhileItsRowCanStillBeDropped(t *testing.T) {
 	f := newFixture(t)
 	f.Postpone(order, time.Hour)
-	f.deliver(order)
+	f.Deliver(order)
 
 	_, err := f.behind(t.Context(), order, delivery.BehindOptions{AckIfStoredUnchanged: true})
 
@@ -197,8 +197,8 @@ func TestB13_SummaryListsStoredMessagesUnlessThereAreTooMany(t *testing.T) {
 	summary := f.Protocol.Summarize(inRouter(t.Context()), consumer)
 	require.Equal(t, delivery.Summary{Keys: map[string]bool{"account": true}, IDs: map[string]bool{"head": true, "dead": true}}, summary)
 
-	f.exec(`DELETE FROM inbox_stored`)
-	f.exec(`
+	f.Exec(`DELETE FROM inbox_stored`)
+	f.Exec(`
 		WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i <= 100)
 		INSERT INTO inbox_stored (consumer, topic, message_id, ordering_key, payload, metadata) SELECT ?, '', i, i, x'', '{}' FROM n`, consumer)
 	require.Zero(t, f.Protocol.Summarize(inRouter(t.Context()), consumer))
@@ -217,7 +217,7 @@ func TestB13_SubscriberWakesWhenAMessageCanRun(t *testing.T) {
 		"its predecessor ends while it is being stored": {
 			before: func(f fixture) {
 				f.Postpone(head, time.Hour)
-				f.exec(`CREATE TRIGGER race AFTER INSERT ON inbox_stored BEGIN DELETE FROM inbox_stored WHERE message_id = 'head'; END`)
+				f.Exec(`CREATE TRIGGER race AFTER INSERT ON inbox_stored BEGIN DELETE FROM inbox_stored WHERE message_id = 'head'; END`)
 			},
 			unblock: func(f fixture) {
 				_, err := f.behind(f.t.Context(), next, delivery.BehindOptions{})
@@ -236,7 +236,7 @@ func TestB13_SubscriberWakesWhenAMessageCanRun(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
 				test.before(f)
-				messages := f.subscribe(t.Context())
+				messages := f.Subscribe(t.Context())
 
 				test.unblock(f)
 
@@ -251,7 +251,7 @@ func TestB13_SubscriberWakesWhenAMessageCanRun(t *testing.T) {
 func TestB15_ReplayDoesNotOvertakeTheOtherKindOfKey(t *testing.T) {
 	replay := func(f fixture) {
 		f.Bury(next)
-		f.replay()
+		f.Replay()
 	}
 	retryWith := func(orderingKey string) func(fixture) {
 		return func(f fixture) { f.Postpone(inboxfixture.Message{ID: "retry", OrderingKey: orderingKey}, time.Hour) }
@@ -275,7 +275,7 @@ func TestB15_ReplayDoesNotOvertakeTheOtherKindOfKey(t *testing.T) {
 				test.first(f)
 				test.second(f)
 
-				messages := f.subscribe(broker.WithHandshake(t.Context(), handshake))
+				messages := f.Subscribe(broker.WithHandshake(t.Context(), handshake))
 
 				select {
 				case msg := <-messages:

@@ -9,9 +9,9 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/record"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
@@ -20,11 +20,11 @@ func TestD6_RetryIsStoredWithLongTextsAndWithoutAPayload(t *testing.T) {
 	long := strings.Repeat("x", 2*record.MaxErrorLength)
 	failed := delivery.Postponed{Key: order.Key(), Topic: long, Error: long}
 
-	_, _, err := f.Protocol.Postpone(t.Context(), failed, anHour)
+	_, _, err := f.Protocol.Postpone(t.Context(), failed, inboxfixture.AnHour)
 
 	require.NoError(t, err)
-	require.Equal(t, []string{long[:inbox.MaxID] + "…"}, f.column(`SELECT topic FROM inbox_stored`))
-	require.Equal(t, []string{long[:record.MaxErrorLength] + "…"}, f.column(`SELECT last_error FROM inbox_stored`))
+	require.Equal(t, []string{long[:inbox.MaxID] + "…"}, f.Column(`SELECT topic FROM inbox_stored`))
+	require.Equal(t, []string{long[:record.MaxErrorLength] + "…"}, f.Column(`SELECT last_error FROM inbox_stored`))
 }
 
 func TestB11_DeliveryCanProtectTheRetryOfAnotherPayload(t *testing.T) {
@@ -33,7 +33,7 @@ func TestB11_DeliveryCanProtectTheRetryOfAnotherPayload(t *testing.T) {
 	details := inboxtest.BrokerDetails()
 	details.ProtectOtherPayload = true
 
-	_, _, err := f.Protocol.Inbox.Postpone(t.Context(), conflict.Postponed(), anHour, details)
+	_, _, err := f.Protocol.Inbox.Postpone(t.Context(), conflict.Postponed(), inboxfixture.AnHour, details)
 
 	require.ErrorIs(t, err, delivery.ErrSecondPayload)
 }
@@ -50,14 +50,14 @@ func TestB14_OnlyAnUnleasedDeliveryOfAHookedHandlerSparesACompensatedMessage(t *
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
-			f.compensate(order)
+			f.Compensate(order)
 			d := &delivery.Delivery{Context: t.Context()}
 			d.RecordEntry(delivery.Entry{ID: test.deliveredID})
 			d.CheckHookRecords(test.hookedConsumer)
 			details := inboxtest.BrokerDetails()
 			details.Lease.Receipt = test.leaseToken
 
-			_, _, err := f.Protocol.Inbox.Postpone(d, order.Postponed(), anHour, details)
+			_, _, err := f.Protocol.Inbox.Postpone(d, order.Postponed(), inboxfixture.AnHour, details)
 
 			require.ErrorIs(t, err, test.want)
 		})
@@ -67,7 +67,7 @@ func TestB14_OnlyAnUnleasedDeliveryOfAHookedHandlerSparesACompensatedMessage(t *
 func TestF5_DeadRecordKnowsTheIDOfItsConflict(t *testing.T) {
 	f := newFixture(t)
 	f.Accept(order)
-	f.erase(order.ID)
+	f.Erase(order.ID)
 	dead, details := inboxfixture.Message{ID: ident.ReusedID(conflict.Key())}.Dead()
 	details.ConflictsWith = order.ID
 

@@ -12,10 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
@@ -40,7 +40,7 @@ func TestB11_DeadRowHoldsTheWholeMessage(t *testing.T) {
 
 	require.NoError(t, f.Protocol.Inbox.Bury(t.Context(), dead, details))
 
-	require.Equal(t, []string{"orders payment acme k account text/plain shop 42 failed 1"}, f.column(`
+	require.Equal(t, []string{"orders payment acme k account text/plain shop 42 failed 1"}, f.Column(`
 		SELECT concat_ws(' ', topic, payload, tenant_id, idempotency_key, ordering_key, content_type, source, occurred_at, last_error, rejections)
 		FROM inbox_stored`))
 
@@ -84,24 +84,24 @@ func TestB6_HandlerWithoutRetriesCountsOnlyTheCopyOfADueRetry(t *testing.T) {
 		details.BrokerMessage = new(order.Postponed())
 		details.SkipsStored = true
 
-		_, err := f.Protocol.Inbox.Fail(t.Context(), failureOf(order), details)
+		_, err := f.Protocol.Inbox.Fail(t.Context(), inboxfixture.FailureOf(order), details)
 		require.ErrorIs(t, err, delivery.ErrAlreadyStored)
 
 		time.Sleep(time.Hour)
-		require.Equal(t, 2, f.fail(t.Context(), order, details))
+		require.Equal(t, 2, f.Fail(t.Context(), order, details))
 	})
 }
 
 func TestB4_RowIsLockedOnlyWithItsCurrentLease(t *testing.T) {
 	f := newFixture(t)
 	f.Postpone(order, time.Hour)
-	lost, _ := f.deliver(order)
-	current, _ := f.deliver(order)
+	lost, _ := f.Deliver(order)
+	current, _ := f.Deliver(order)
 	dead, details := order.Dead()
 
-	f.giveUp()
+	f.GiveUp()
 	require.ErrorIs(t, f.Protocol.Inbox.Bury(lost, dead, details), inbox.ErrInFlight)
-	require.Equal(t, []string{"retry a leased"}, f.stored())
+	require.Equal(t, []string{"retry a leased"}, f.Stored())
 
 	require.NoError(t, f.Protocol.Inbox.Bury(current, dead, details))
 }
@@ -110,12 +110,12 @@ func TestB7_EarlierRowOfAPageComesFirst(t *testing.T) {
 	f := newFixture(t)
 	f.buryFromApplication(resent)
 	f.buryFromApplication(payment)
-	seqs := f.seqs()
+	seqs := f.Seqs()
 
 	_, err := f.Store.ReplayDead(t.Context(), seqs[1], seqs[0])
 
 	require.NoError(t, err)
-	require.ElementsMatch(t, []string{"b accepted", "a dead"}, f.stored())
+	require.ElementsMatch(t, []string{"b accepted", "a dead"}, f.Stored())
 }
 
 func TestA1_MessageHasOneReusedRow(t *testing.T) {
@@ -124,7 +124,7 @@ func TestA1_MessageHasOneReusedRow(t *testing.T) {
 	for state, change := range map[string]func(fixture){
 		"dead": func(fixture) {},
 		"accepted": func(f fixture) {
-			_, err := f.Store.ReplayDead(f.t.Context(), f.seqs()[0])
+			_, err := f.Store.ReplayDead(f.t.Context(), f.Seqs()[0])
 			require.NoError(f.t, err)
 		},
 	} {
@@ -134,12 +134,12 @@ func TestA1_MessageHasOneReusedRow(t *testing.T) {
 			f.buryFromApplication(conflict)
 			change(f)
 
-			f.exec(`DELETE FROM inbox_stored WHERE message_id = 'a'`)
+			f.Exec(`DELETE FROM inbox_stored WHERE message_id = 'a'`)
 			f.buryFromApplication(order)
 			f.buryFromApplication(conflict)
 
-			require.Equal(t, []string{reused + " " + state, "a dead"}, f.stored())
-			require.Equal(t, []string{"order", "refund"}, f.column(`SELECT payload FROM inbox_stored ORDER BY seq`))
+			require.Equal(t, []string{reused + " " + state, "a dead"}, f.Stored())
+			require.Equal(t, []string{"order", "refund"}, f.Column(`SELECT payload FROM inbox_stored ORDER BY seq`))
 		})
 	}
 }
@@ -152,7 +152,7 @@ func TestB11_DeadRowReplacesTheRowThatItHasMovedFrom(t *testing.T) {
 
 	require.NoError(t, f.Protocol.Inbox.Bury(t.Context(), dead, details))
 
-	require.Equal(t, []string{"moved dead"}, f.stored())
+	require.Equal(t, []string{"moved dead"}, f.Stored())
 }
 
 func TestB14_OnlyAGeneratedIDMakesARowTheCopyOfAMessage(t *testing.T) {
@@ -163,14 +163,14 @@ func TestB14_OnlyAGeneratedIDMakesARowTheCopyOfAMessage(t *testing.T) {
 		details.Hook = func(context.Context, inbox.Dead) error { return nil }
 		require.NoError(t, f.Protocol.Inbox.Bury(t.Context(), dead, details))
 
-		require.Equal(t, wantHook, f.compensate(order))
+		require.Equal(t, wantHook, f.Compensate(order))
 	}
 }
 
 func TestB8_RowWithoutADigestIsComparedByItsContent(t *testing.T) {
 	f := newFixture(t)
 	f.Bury(order)
-	f.exec(`UPDATE inbox_stored SET digest = NULL`)
+	f.Exec(`UPDATE inbox_stored SET digest = NULL`)
 
 	f.Process(conflict)
 
@@ -180,55 +180,55 @@ func TestB8_RowWithoutADigestIsComparedByItsContent(t *testing.T) {
 func TestF3_CanceledRowWithoutADigestGetsOne(t *testing.T) {
 	f := newFixture(t)
 	f.Accept(order)
-	f.exec(`UPDATE inbox_stored SET digest = NULL`)
-	f.exec(`UPDATE inbox_messages SET digest = NULL`)
+	f.Exec(`UPDATE inbox_stored SET digest = NULL`)
+	f.Exec(`UPDATE inbox_messages SET digest = NULL`)
 
 	require.NoError(t, f.DB.Work.Do(t.Context(), func(ctx context.Context) error {
 		_, err := f.Store.Cancel(ctx, consumer, order.ID)
 		return err
 	}))
 
-	require.Equal(t, []string{strconv.FormatInt(order.Key().Digest, 10)}, f.column(`SELECT digest FROM inbox_stored`))
+	require.Equal(t, []string{strconv.FormatInt(order.Key().Digest, 10)}, f.Column(`SELECT digest FROM inbox_stored`))
 }
 
 func TestF5_ErasedMessageWithoutARowGetsAnEmptyOne(t *testing.T) {
 	f := newFixture(t)
 	f.Postpone(order, 0)
 
-	f.erase(order.ID)
+	f.Erase(order.ID)
 
-	require.Equal(t, []string{"a canceled"}, f.stored())
+	require.Equal(t, []string{"a canceled"}, f.Stored())
 }
 
 func TestB18_RelabeledRowKeepsItsError(t *testing.T) {
 	f := newFixture(t)
 	from := rowformat.Intake{Consumer: "intake", MessageID: "a"}
-	f.acceptFromIntake(order, from)
-	f.exec(`UPDATE inbox_stored SET last_error = 'declined'`)
+	f.AcceptFromIntake(order, from)
+	f.Exec(`UPDATE inbox_stored SET last_error = 'declined'`)
 
 	require.NoError(t, f.DB.Work.Do(t.Context(), func(ctx context.Context) error {
 		return f.Protocol.Intakes().Retain(ctx, consumer, order.ID, from)
 	}))
 
-	require.Equal(t, []string{"declined"}, f.column(`SELECT last_error FROM inbox_stored WHERE metadata LIKE '%retained%'`))
+	require.Equal(t, []string{"declined"}, f.Column(`SELECT last_error FROM inbox_stored WHERE metadata LIKE '%retained%'`))
 }
 
 func TestB7_F1_HandlersFailureMakesARowRunAndLeaveItsBacklog(t *testing.T) {
 	f := newFixture(t)
 	m := inboxfixture.Message{ID: "a", OrderingKey: rowformat.BacklogKey(inboxfixture.Topic)}
 	f.Postpone(m, time.Hour)
-	ctx, _ := f.deliver(m)
+	ctx, _ := f.Deliver(m)
 
-	f.fail(ctx, m, delivery.Details{FailedInHandler: true})
+	f.Fail(ctx, m, delivery.Details{FailedInHandler: true})
 
-	require.Equal(t, []string{"a"}, f.column(`SELECT message_id FROM inbox_stored WHERE must_run AND ordering_key IS NULL`))
+	require.Equal(t, []string{"a"}, f.Column(`SELECT message_id FROM inbox_stored WHERE must_run AND ordering_key IS NULL`))
 }
 
 func TestB7_LockedPageKnowsTheOriginOfItsRows(t *testing.T) {
 	f := newFixture(t)
 	f.Bury(order)
 
-	f.replay()
+	f.Replay()
 
-	require.Equal(t, []string{"retry a accepted"}, f.stored())
+	require.Equal(t, []string{"retry a accepted"}, f.Stored())
 }

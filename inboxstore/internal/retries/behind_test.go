@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
@@ -60,7 +60,7 @@ func TestB11_B13_BlockedMessageIsAckedOnlyIfTheInboxHasIt(t *testing.T) {
 			setup: []func(fixture){retry}, queueing: delivery.BehindOptions{AlwaysStore: true}, want: result{kept: true, hasRetry: true},
 		},
 		"its row is first, but has never failed": {setup: []func(fixture){wait}, want: result{kept: true, hasRetry: true}},
-		"its row is being delivered":             {setup: []func(fixture){wait, func(f fixture) { f.deliver(m) }}, wantErr: delivery.ErrRowLeased},
+		"its row is being delivered":             {setup: []func(fixture){wait, func(f fixture) { f.Deliver(m) }}, wantErr: delivery.ErrRowLeased},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
@@ -73,7 +73,7 @@ func TestB11_B13_BlockedMessageIsAckedOnlyIfTheInboxHasIt(t *testing.T) {
 			kept, hasCopy, err := f.Protocol.Inbox.Behind(t.Context(), m.Postponed(), details)
 
 			require.ErrorIs(t, err, test.wantErr)
-			require.Equal(t, test.want, result{kept: kept, hasCopy: hasCopy, hasRetry: slices.Contains(f.stored(), "retry a accepted")})
+			require.Equal(t, test.want, result{kept: kept, hasCopy: hasCopy, hasRetry: slices.Contains(f.Stored(), "retry a accepted")})
 		})
 	}
 }
@@ -92,7 +92,7 @@ func TestA1_PossibleConflictWaitsForItsFinalKeyOnlyIfItMustBeStored(t *testing.T
 
 		require.NoError(t, err)
 		require.Equal(t, alwaysStore, kept)
-		require.Equal(t, alwaysStore, slices.Contains(f.stored(), "retry a accepted"))
+		require.Equal(t, alwaysStore, slices.Contains(f.Stored(), "retry a accepted"))
 	}
 }
 
@@ -102,8 +102,8 @@ func TestB11_WaitingRedeliveryReplacesItsDeadRowAndMustRun(t *testing.T) {
 
 	f.wait(order.Postponed())
 
-	require.Equal(t, []string{"retry a accepted"}, f.stored())
-	require.Equal(t, []string{"1"}, f.column(`SELECT must_run FROM inbox_stored`))
+	require.Equal(t, []string{"retry a accepted"}, f.Stored())
+	require.Equal(t, []string{"1"}, f.Column(`SELECT must_run FROM inbox_stored`))
 }
 
 func TestB11_DuplicateLeavesAWaitingRowUnchanged(t *testing.T) {
@@ -114,18 +114,18 @@ func TestB11_DuplicateLeavesAWaitingRowUnchanged(t *testing.T) {
 
 	f.wait(duplicate)
 
-	require.Equal(t, []string{"payment"}, f.column(`SELECT payload FROM inbox_stored`))
+	require.Equal(t, []string{"payment"}, f.Column(`SELECT payload FROM inbox_stored`))
 }
 
 func TestB11_DuplicateOfAWaitingRowDeletesAConcurrentDeadRow(t *testing.T) {
 	f := newFixture(t)
 	f.Bury(order)
-	f.exec(`UPDATE inbox_stored SET message_id = 'hidden'`)
+	f.Exec(`UPDATE inbox_stored SET message_id = 'hidden'`)
 	f.wait(order.Postponed())
-	f.exec(`UPDATE inbox_stored SET message_id = ?`, order.ID)
+	f.Exec(`UPDATE inbox_stored SET message_id = ?`, order.ID)
 
 	f.wait(order.Postponed())
 
-	require.Equal(t, []string{"retry a accepted"}, f.stored())
-	require.Equal(t, []string{"1"}, f.column(`SELECT must_run FROM inbox_stored`))
+	require.Equal(t, []string{"retry a accepted"}, f.Stored())
+	require.Equal(t, []string{"1"}, f.Column(`SELECT must_run FROM inbox_stored`))
 }

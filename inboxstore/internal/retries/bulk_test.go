@@ -8,11 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/msgstate"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
@@ -21,13 +21,13 @@ func (f fixture) buryAccepted(m inboxfixture.Message) {
 	f.t.Helper()
 
 	f.Accept(m)
-	ctx, _ := f.deliver(m)
+	ctx, _ := f.Deliver(m)
 	require.NoError(f.t, f.bury(ctx, m, nil))
 }
 
 // expireLeases lets the lease of every stored row expire.
 func (f fixture) expireLeases() {
-	f.exec(`UPDATE inbox_stored SET lease_until = 1 WHERE state = 'leased'`)
+	f.Exec(`UPDATE inbox_stored SET lease_until = 1 WHERE state = 'leased'`)
 }
 
 func TestB7_ReplayProcessesNothingTwiceAndLosesNothing(t *testing.T) {
@@ -49,11 +49,11 @@ func TestB7_ReplayProcessesNothingTwiceAndLosesNothing(t *testing.T) {
 		}},
 		"accepted message that a handler has leased": {want: []string{"a dead"}, setup: func(f fixture) {
 			f.buryAccepted(order)
-			f.lease(order)
+			f.Lease(order)
 		}},
 		"broker's message that a handler has leased": {want: []string{"retry a accepted"}, setup: func(f fixture) {
 			f.Bury(order)
-			f.lease(order)
+			f.Lease(order)
 		}},
 		"two accepted messages with one key": {want: []string{"a accepted", "b dead"}, setup: func(f fixture) {
 			f.buryAccepted(payment)
@@ -77,9 +77,9 @@ func TestB7_ReplayProcessesNothingTwiceAndLosesNothing(t *testing.T) {
 		}},
 		"its own retry has the ID": {want: []string{"a dead", "retry a accepted"}, setup: func(f fixture) {
 			f.Bury(order)
-			f.exec(`UPDATE inbox_stored SET message_id = 'hidden'`)
+			f.Exec(`UPDATE inbox_stored SET message_id = 'hidden'`)
 			f.Postpone(order, time.Hour)
-			f.exec(`UPDATE inbox_stored SET message_id = ?`, order.ID)
+			f.Exec(`UPDATE inbox_stored SET message_id = ?`, order.ID)
 		}},
 		"a retry has the ID": {want: []string{reused + " accepted", "retry a accepted"}, setup: func(f fixture) {
 			f.Postpone(conflict, time.Hour)
@@ -90,36 +90,36 @@ func TestB7_ReplayProcessesNothingTwiceAndLosesNothing(t *testing.T) {
 			f := newFixture(t)
 			test.setup(f)
 
-			f.replay()
+			f.Replay()
 
-			require.ElementsMatch(t, test.want, f.stored())
+			require.ElementsMatch(t, test.want, f.Stored())
 		})
 	}
 }
 
 func TestB7_B18_ReplayRestoresInboxRowsAndResetsTheCount(t *testing.T) {
 	f := newFixture(t)
-	f.acceptFromIntake(order, viaIntake)
+	f.AcceptFromIntake(order, viaIntake)
 	f.buryAccepted(order)
 	f.Postpone(order, 0)
 
-	f.replay()
+	f.Replay()
 
-	require.Equal(t, []string{"a"}, f.inboxRows(consumer))
-	require.Equal(t, []string{"a"}, f.inboxRows(viaIntake.Consumer))
-	require.Zero(t, f.failureCount(order))
+	require.Equal(t, []string{"a"}, f.InboxRows(consumer))
+	require.Equal(t, []string{"a"}, f.InboxRows(viaIntake.Consumer))
+	require.Zero(t, f.FailureCount(order))
 }
 
 func TestB18_MessageStaysDeadIfItsKeyIsTakenInTheIntake(t *testing.T) {
 	f := newFixture(t)
-	f.acceptFromIntake(order, rowformat.Intake{Consumer: "intake", MessageID: "a", IdempotencyKey: "k"})
+	f.AcceptFromIntake(order, rowformat.Intake{Consumer: "intake", MessageID: "a", IdempotencyKey: "k"})
 	f.buryAccepted(order)
-	f.exec(`INSERT INTO inbox_messages (consumer, message_id, idempotency_key) VALUES ('intake', 'b', 'k')`)
+	f.Exec(`INSERT INTO inbox_messages (consumer, message_id, idempotency_key) VALUES ('intake', 'b', 'k')`)
 
-	f.replay()
+	f.Replay()
 
-	require.Equal(t, []string{"a dead"}, f.stored())
-	require.Empty(t, f.inboxRows(consumer))
+	require.Equal(t, []string{"a dead"}, f.Stored())
+	require.Empty(t, f.InboxRows(consumer))
 }
 
 func TestB7_DiscardDeletesOnlyDeadMessagesAndTheirSuccesses(t *testing.T) {
@@ -128,36 +128,36 @@ func TestB7_DiscardDeletesOnlyDeadMessagesAndTheirSuccesses(t *testing.T) {
 	require.NoError(t, f.Protocol.StoreSuccess(t.Context(), order.Key()))
 	f.Postpone(resent, time.Hour)
 
-	f.discard()
+	f.Discard()
 
-	require.Equal(t, []string{"retry b accepted"}, f.stored())
-	require.True(t, f.compensate(order))
+	require.Equal(t, []string{"retry b accepted"}, f.Stored())
+	require.True(t, f.Compensate(order))
 }
 
 func TestB7_GiveUpMarksOnlyWaitingAndAbandonedMessagesAsDead(t *testing.T) {
 	f := newFixture(t)
 	for _, id := range []string{"failed", "expired", "running", "new"} {
-		f.acceptFromIntake(inboxfixture.Message{ID: id}, rowformat.Intake{Consumer: "intake", MessageID: id})
+		f.AcceptFromIntake(inboxfixture.Message{ID: id}, rowformat.Intake{Consumer: "intake", MessageID: id})
 	}
-	ctx, _ := f.deliver(inboxfixture.Message{ID: "failed"})
+	ctx, _ := f.Deliver(inboxfixture.Message{ID: "failed"})
 	_, err := f.postpone(ctx, inboxfixture.Message{ID: "failed"}, delivery.Details{})
 	require.NoError(t, err)
-	f.deliver(inboxfixture.Message{ID: "expired"})
+	f.Deliver(inboxfixture.Message{ID: "expired"})
 	f.expireLeases()
-	f.deliver(inboxfixture.Message{ID: "running"})
+	f.Deliver(inboxfixture.Message{ID: "running"})
 
 	f.Postpone(inboxfixture.Message{ID: "retry", OrderingKey: "account"}, time.Hour)
 	_, _, err = f.Protocol.Behind(t.Context(), inboxfixture.Message{ID: "blocked", OrderingKey: "account"}.Postponed())
 	require.NoError(t, err)
 
-	f.giveUp()
+	f.GiveUp()
 
-	require.Equal(t, []string{"failed dead", "expired dead", "running leased", "new accepted", "retry dead", "blocked dead"}, f.stored())
+	require.Equal(t, []string{"failed dead", "expired dead", "running leased", "new accepted", "retry dead", "blocked dead"}, f.Stored())
 	require.Equal(t, []string{"failed", "given up after its lease had expired", "failed", msgstate.NeverFailedText},
-		f.column(`SELECT last_error FROM inbox_stored WHERE state = 'dead' ORDER BY seq`))
-	require.Equal(t, []string{"new", "running"}, f.inboxRows(consumer))
-	require.Equal(t, []string{"new", "running"}, f.inboxRows("intake"))
-	require.Empty(t, f.column(`SELECT message_id FROM inbox_failures`))
+		f.Column(`SELECT last_error FROM inbox_stored WHERE state = 'dead' ORDER BY seq`))
+	require.Equal(t, []string{"new", "running"}, f.InboxRows(consumer))
+	require.Equal(t, []string{"new", "running"}, f.InboxRows("intake"))
+	require.Empty(t, f.Column(`SELECT message_id FROM inbox_failures`))
 }
 
 func TestB7_GiveUpComparesARetryWithOtherDeliveries(t *testing.T) {
@@ -167,7 +167,7 @@ func TestB7_GiveUpComparesARetryWithOtherDeliveries(t *testing.T) {
 	}{
 		"processed":          {other: func(f fixture) { f.Process(payment) }, want: []string{"retry a accepted"}},
 		"key is processed":   {other: func(f fixture) { f.Process(resent) }, want: []string{"retry a accepted"}},
-		"key is leased":      {other: func(f fixture) { f.lease(resent) }, want: []string{"retry a accepted"}},
+		"key is leased":      {other: func(f fixture) { f.Lease(resent) }, want: []string{"retry a accepted"}},
 		"retry with its key": {other: func(f fixture) { f.Postpone(resent, time.Hour) }, want: []string{"a dead", "b dead"}},
 		"a processed message has the ID": {
 			other: func(f fixture) { f.Process(conflict) },
@@ -184,12 +184,12 @@ func TestB7_GiveUpComparesARetryWithOtherDeliveries(t *testing.T) {
 			f := newFixture(t)
 			f.Postpone(payment, time.Hour)
 			test.other(f)
-			inboxRows := f.inboxRows(consumer)
+			inboxRows := f.InboxRows(consumer)
 
-			f.giveUp()
+			f.GiveUp()
 
-			require.Equal(t, test.want, f.stored())
-			require.Equal(t, inboxRows, f.inboxRows(consumer))
+			require.Equal(t, test.want, f.Stored())
+			require.Equal(t, inboxRows, f.InboxRows(consumer))
 		})
 	}
 }
@@ -197,22 +197,22 @@ func TestB7_GiveUpComparesARetryWithOtherDeliveries(t *testing.T) {
 func TestB7_GiveUpOfAcceptedMessageDeletesItsRedundantRetry(t *testing.T) {
 	f := newFixture(t)
 	f.besideRetry(order)
-	f.deliver(order)
+	f.Deliver(order)
 	f.expireLeases()
 
-	f.giveUp()
+	f.GiveUp()
 
-	require.Equal(t, []string{"a dead"}, f.stored())
-	require.Empty(t, f.column(`SELECT message_id FROM inbox_messages`))
-	require.Zero(t, f.failureCount(order))
+	require.Equal(t, []string{"a dead"}, f.Stored())
+	require.Empty(t, f.Column(`SELECT message_id FROM inbox_messages`))
+	require.Zero(t, f.FailureCount(order))
 }
 
 func TestA15_GiveUpRetainsTheSuccessOfAnEarlierRelease(t *testing.T) {
 	f := newFixture(t)
 	f.Postpone(order, time.Hour)
-	f.exec(`UPDATE inbox_failures SET had_success = 1`)
+	f.Exec(`UPDATE inbox_failures SET had_success = 1`)
 
-	f.giveUp()
+	f.GiveUp()
 
 	require.True(t, f.Find(order.ID)[0].Succeeded)
 }
@@ -221,16 +221,16 @@ func TestD1_UndecodableRetryBecomesDeadWithItsMetadata(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.Postpone(order, time.Second)
-		f.exec(`UPDATE inbox_stored SET metadata = '[1]'`)
-		f.exec(`UPDATE inbox_failures SET had_success = 1`)
+		f.Exec(`UPDATE inbox_stored SET metadata = '[1]'`)
+		f.Exec(`UPDATE inbox_failures SET had_success = 1`)
 
-		f.subscribe(t.Context())
+		f.Subscribe(t.Context())
 		time.Sleep(5 * time.Second)
 
-		require.Equal(t, []string{"a dead"}, f.stored())
-		require.Equal(t, []string{"[1]"}, f.column(`SELECT metadata FROM inbox_stored`))
-		require.Zero(t, f.failureCount(order))
-		require.Len(t, f.history(order), 2)
+		require.Equal(t, []string{"a dead"}, f.Stored())
+		require.Equal(t, []string{"[1]"}, f.Column(`SELECT metadata FROM inbox_stored`))
+		require.Zero(t, f.FailureCount(order))
+		require.Len(t, f.History(order), 2)
 		require.True(t, f.Find(order.ID)[0].Succeeded)
 	})
 }
@@ -242,12 +242,12 @@ func TestB7_PageOfGiveUpsHandlesFreeAndTakenIDs(t *testing.T) {
 	_, err := f.postpone(t.Context(), resent, details)
 	require.NoError(t, err)
 	f.Postpone(order, time.Hour)
-	f.exec(`UPDATE inbox_stored SET digest = NULL`)
+	f.Exec(`UPDATE inbox_stored SET digest = NULL`)
 	f.Process(conflict)
 
-	f.giveUp()
+	f.GiveUp()
 
-	require.Equal(t, []string{"b dead", ident.ReusedID(order.Key()) + " dead"}, f.stored())
+	require.Equal(t, []string{"b dead", ident.ReusedID(order.Key()) + " dead"}, f.Stored())
 	stored, err := f.Protocol.ReadCopy(t.Context(), resent.Key())
 	require.NoError(t, err)
 	require.Equal(t, inboxtest.BrokerDetails().Origin, stored.Origin)
@@ -255,27 +255,27 @@ func TestB7_PageOfGiveUpsHandlesFreeAndTakenIDs(t *testing.T) {
 
 func TestB7_DuplicateIsReplayedIfTheFirstMessageLosesARace(t *testing.T) {
 	f := newFixture(t)
-	f.acceptFromIntake(payment, viaIntake)
+	f.AcceptFromIntake(payment, viaIntake)
 	f.buryAccepted(payment)
 	f.buryAccepted(resent)
-	f.exec(`CREATE TRIGGER race BEFORE INSERT ON inbox_messages WHEN NEW.consumer = 'billing' AND NEW.message_id = 'a'
+	f.Exec(`CREATE TRIGGER race BEFORE INSERT ON inbox_messages WHEN NEW.consumer = 'billing' AND NEW.message_id = 'a'
 		BEGIN SELECT RAISE(IGNORE); END`)
 
-	f.replay()
+	f.Replay()
 
-	require.Equal(t, []string{"a dead", "b accepted"}, f.stored())
-	require.Empty(t, f.inboxRows(viaIntake.Consumer))
+	require.Equal(t, []string{"a dead", "b accepted"}, f.Stored())
+	require.Empty(t, f.InboxRows(viaIntake.Consumer))
 }
 
 func TestB7_ReplayHidesASupersededRowOfAnEarlierRelease(t *testing.T) {
 	f := newFixture(t)
 	f.Bury(order)
-	f.exec(`UPDATE inbox_stored SET digest = NULL`)
+	f.Exec(`UPDATE inbox_stored SET digest = NULL`)
 	f.Process(order)
 
-	f.replay()
+	f.Replay()
 
-	require.Equal(t, []string{"a dead"}, f.stored())
+	require.Equal(t, []string{"a dead"}, f.Stored())
 	dead, err := f.Store.ListDead(t.Context(), inboxstore.DeadFilter{})
 	require.NoError(t, err)
 	require.Empty(t, dead)
@@ -289,14 +289,14 @@ func TestA28_ReplayDoesNotCountAsAMessageThatHasOnlyWaited(t *testing.T) {
 		"waiting": {want: true, store: func(f fixture) { f.wait(order.Postponed()) }},
 		"replay": {store: func(f fixture) {
 			f.Bury(order)
-			f.replay()
+			f.Replay()
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
 				test.store(f)
-				msg := <-f.subscribe(t.Context())
+				msg := <-f.Subscribe(t.Context())
 				defer msg.Ack()
 
 				onlyWaited, err := delivery.StoredOf(msg).OnlyWaited()
@@ -311,26 +311,26 @@ func TestA28_ReplayDoesNotCountAsAMessageThatHasOnlyWaited(t *testing.T) {
 func TestB7_ExpiredDeliveryWhoseIDIsTakenIsGivenUpWithAReason(t *testing.T) {
 	f := newFixture(t)
 	f.wait(order.Postponed())
-	f.deliver(order)
+	f.Deliver(order)
 	f.expireLeases()
 	f.Process(conflict)
 
-	f.giveUp()
+	f.GiveUp()
 
-	require.Equal(t, []string{ident.ReusedID(order.Key()) + " dead"}, f.stored())
-	require.Contains(t, f.column(`SELECT last_error FROM inbox_stored`)[0], "its lease had expired")
+	require.Equal(t, []string{ident.ReusedID(order.Key()) + " dead"}, f.Stored())
+	require.Contains(t, f.Column(`SELECT last_error FROM inbox_stored`)[0], "its lease had expired")
 }
 
 func TestD1_UndecodableRetryOfAProcessedMessageIsDeleted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.Postpone(order, time.Second)
-		f.exec(`UPDATE inbox_stored SET metadata = '[1]'`)
+		f.Exec(`UPDATE inbox_stored SET metadata = '[1]'`)
 		f.Process(order)
 
-		f.subscribe(t.Context())
+		f.Subscribe(t.Context())
 		time.Sleep(5 * time.Second)
 
-		require.Empty(t, f.stored())
+		require.Empty(t, f.Stored())
 	})
 }

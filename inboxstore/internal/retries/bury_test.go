@@ -12,10 +12,10 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -61,9 +61,9 @@ func TestB6_DeadMessageReplacesItsRetryAndFailureCount(t *testing.T) {
 			require.NoError(t, f.bury(t.Context(), order, caller))
 			require.NoError(t, f.bury(t.Context(), order, caller))
 
-			require.Equal(t, []string{"a dead"}, f.stored())
-			require.Zero(t, f.failureCount(order))
-			require.Len(t, f.history(order), 3)
+			require.Equal(t, []string{"a dead"}, f.Stored())
+			require.Zero(t, f.FailureCount(order))
+			require.Len(t, f.History(order), 3)
 			require.Equal(t, inbox.Fresh, f.Process(order))
 		})
 	}
@@ -80,7 +80,7 @@ func TestB6_HandledMessageDoesNotBecomeDead(t *testing.T) {
 			require.NotErrorIs(t, err, delivery.ErrConflict)
 
 			require.ErrorIs(t, f.bury(t.Context(), conflict, caller), delivery.ErrConflict)
-			require.Empty(t, f.stored())
+			require.Empty(t, f.Stored())
 		})
 	}
 }
@@ -90,15 +90,15 @@ func TestB4_OnlyTheCurrentLeaseBuriesAStoredMessage(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			test.store(f)
-			lost, _ := f.deliver(order)
-			current, claim := f.deliver(order)
+			lost, _ := f.Deliver(order)
+			current, claim := f.Deliver(order)
 
 			require.ErrorIs(t, f.bury(lost, order, nil), inbox.ErrInFlight)
-			require.Equal(t, []string{test.leased}, f.stored())
+			require.Equal(t, []string{test.leased}, f.Stored())
 
 			require.NoError(t, f.bury(current, order, nil))
-			require.Equal(t, []string{"a dead"}, f.stored())
-			require.Empty(t, f.inboxRows(consumer))
+			require.Equal(t, []string{"a dead"}, f.Stored())
+			require.Empty(t, f.InboxRows(consumer))
 			require.True(t, claim.IsFailureStored())
 		})
 	}
@@ -107,60 +107,60 @@ func TestB4_OnlyTheCurrentLeaseBuriesAStoredMessage(t *testing.T) {
 // besideRetry stores retry, and then accepts order from an intake as if that had not seen the retry.
 func (f fixture) besideRetry(retry inboxfixture.Message) {
 	f.Postpone(retry, time.Hour)
-	f.exec(`UPDATE inbox_stored SET message_id = 'hidden'`)
-	f.acceptFromIntake(order, viaIntake)
-	f.exec(`UPDATE inbox_stored SET message_id = ? WHERE message_id = 'hidden'`, retry.ID)
+	f.Exec(`UPDATE inbox_stored SET message_id = 'hidden'`)
+	f.AcceptFromIntake(order, viaIntake)
+	f.Exec(`UPDATE inbox_stored SET message_id = ? WHERE message_id = 'hidden'`, retry.ID)
 }
 
 func TestB11_B18_DeathOfAcceptedMessageDeletesOnlyItsOwnRows(t *testing.T) {
 	for retry, want := range map[inboxfixture.Message][]string{order: {"a dead"}, conflict: {"retry a accepted", "a dead"}} {
 		f := newFixture(t)
 		f.besideRetry(retry)
-		ctx, _ := f.deliver(order)
+		ctx, _ := f.Deliver(order)
 
 		require.NoError(t, f.bury(ctx, order, nil))
 
-		require.Equal(t, want, f.stored())
-		require.Empty(t, f.inboxRows(viaIntake.Consumer))
+		require.Equal(t, want, f.Stored())
+		require.Empty(t, f.InboxRows(viaIntake.Consumer))
 	}
 }
 
 func TestA15_BuryReleasesTheLeaseOfItsHandler(t *testing.T) {
 	f := newFixture(t)
-	lease := f.lease(order)
+	lease := f.Lease(order)
 
 	require.ErrorIs(t, f.bury(t.Context(), order, nil), inbox.ErrInFlight)
 	require.NoError(t, f.bury(t.Context(), order, func(details *delivery.Details) { details.Lease = lease }))
 
-	require.Empty(t, f.inboxRows(consumer))
+	require.Empty(t, f.InboxRows(consumer))
 }
 
 func TestA15_BuryInAnotherStoreCleansUpTheHandlersStore(t *testing.T) {
 	source, handlers := newFixture(t), newFixture(t)
 	source.Accept(order)
-	ctx, _ := source.deliver(order)
-	lease := handlers.lease(order)
-	handlers.fail(ctx, order, delivery.Details{})
+	ctx, _ := source.Deliver(order)
+	lease := handlers.Lease(order)
+	handlers.Fail(ctx, order, delivery.Details{})
 
 	require.NoError(t, handlers.bury(ctx, order, func(details *delivery.Details) {
 		details.Lease = lease
 		details.Hook = func(context.Context, inbox.Dead) error { return nil }
 	}))
 
-	require.Empty(t, handlers.inboxRows(consumer))
-	require.Zero(t, handlers.failureCount(order))
+	require.Empty(t, handlers.InboxRows(consumer))
+	require.Zero(t, handlers.FailureCount(order))
 }
 
 func TestA1_DifferentDeadMessageMovesAsideUnlessItIsCompensated(t *testing.T) {
 	f := newFixture(t)
 	f.Bury(order)
 	require.NoError(t, f.bury(t.Context(), conflict, callers["from the application"]))
-	require.Equal(t, []string{ident.ReusedID(order.Key()) + " dead", "a dead"}, f.stored())
+	require.Equal(t, []string{ident.ReusedID(order.Key()) + " dead", "a dead"}, f.Stored())
 
 	f = newFixture(t)
-	f.compensate(order)
+	f.Compensate(order)
 	require.ErrorIs(t, f.bury(t.Context(), conflict, callers["from the application"]), delivery.ErrConflict)
-	require.Equal(t, []string{"order"}, f.column(`SELECT payload FROM inbox_stored`))
+	require.Equal(t, []string{"order"}, f.Column(`SELECT payload FROM inbox_stored`))
 }
 
 func TestB11_DeadRowReplacesTheRowThatItHasMovedFrom(t *testing.T) {
@@ -172,7 +172,7 @@ func TestB11_DeadRowReplacesTheRowThatItHasMovedFrom(t *testing.T) {
 
 	f.Postpone(order, time.Hour)
 	require.NoError(t, f.bury(t.Context(), moved, fromOrder))
-	require.Equal(t, []string{"moved dead"}, f.stored())
+	require.Equal(t, []string{"moved dead"}, f.Stored())
 }
 
 func TestF5_ConflictWithErasedMessageIsNotStored(t *testing.T) {
@@ -182,14 +182,14 @@ func TestF5_ConflictWithErasedMessageIsNotStored(t *testing.T) {
 	ofOrder := func(details *delivery.Details) { details.ConflictsWith = order.ID }
 	require.NoError(t, f.bury(t.Context(), letter, ofOrder))
 
-	f.erase(order.ID)
+	f.Erase(order.ID)
 
 	require.ErrorIs(t, f.bury(t.Context(), letter, ofOrder), delivery.ErrDuplicate)
-	require.Equal(t, []string{"a canceled"}, f.stored())
+	require.Equal(t, []string{"a canceled"}, f.Stored())
 }
 
 func TestB14_HookRunsOnlyIfItCannotRepeatOrUndoOtherWork(t *testing.T) {
-	compensated := func(f fixture) { f.compensate(payment) }
+	compensated := func(f fixture) { f.Compensate(payment) }
 	estimate := func(details *delivery.Details) { details.KeyConfirmed = false }
 	compensatedByEstimate := func(keysStable bool) func(fixture) {
 		return func(f fixture) {
@@ -201,7 +201,7 @@ func TestB14_HookRunsOnlyIfItCannotRepeatOrUndoOtherWork(t *testing.T) {
 		}
 	}
 	compensatedInIntake := func(f fixture) {
-		f.exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES (?, 'a')`, rowformat.DeadHookConsumer("intake"))
+		f.Exec(`INSERT INTO inbox_messages (consumer, message_id) VALUES (?, 'a')`, rowformat.DeadHookConsumer("intake"))
 	}
 	from := func(in rowformat.Intake) func(*delivery.Details) {
 		in.Consumer = "intake"
@@ -243,7 +243,7 @@ func TestB14_HookRunsOnlyIfItCannotRepeatOrUndoOtherWork(t *testing.T) {
 				details.KeysStable = true
 			})
 			require.NoError(f.t, err)
-			f.exec(`DELETE FROM inbox_messages WHERE consumer = ?`, consumer)
+			f.Exec(`DELETE FROM inbox_messages WHERE consumer = ?`, consumer)
 		}},
 		"compensated copy of an earlier release": {dead: order, before: func(f fixture) {
 			copied := inboxfixture.Message{ID: "a#" + strings.Repeat("0", 26)}
@@ -264,7 +264,7 @@ func TestB14_HookRunsOnlyIfItCannotRepeatOrUndoOtherWork(t *testing.T) {
 
 			require.NoError(t, err)
 			require.Equal(t, test.want, ran)
-			require.Contains(t, f.stored(), test.dead.ID+" dead")
+			require.Contains(t, f.Stored(), test.dead.ID+" dead")
 		})
 	}
 }
@@ -312,8 +312,8 @@ func TestB14_HookCommitsTogetherWithTheDeath(t *testing.T) {
 			var hookErr delivery.DeadHookError
 			require.ErrorAs(t, err, &hookErr)
 			require.Equal(t, test.wantDead, hookErr.Committed)
-			require.Equal(t, test.wantDead, slices.Contains(f.stored(), "a dead"))
-			require.Equal(t, !test.wantDead, f.compensate(order))
+			require.Equal(t, test.wantDead, slices.Contains(f.Stored(), "a dead"))
+			require.Equal(t, !test.wantDead, f.Compensate(order))
 		})
 	}
 }
@@ -346,7 +346,7 @@ func TestA15_B14_StoredSuccessForbidsTheHookAndOutlastsTheDeath(t *testing.T) {
 		},
 		"failure count of an earlier release": func(f fixture) {
 			f.Postpone(order, 0)
-			f.exec(`UPDATE inbox_failures SET had_success = 1`)
+			f.Exec(`UPDATE inbox_failures SET had_success = 1`)
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -367,9 +367,9 @@ func TestA15_B14_StoredSuccessForbidsTheHookAndOutlastsTheDeath(t *testing.T) {
 func TestA15_SuccessInTheHandlersStoreForbidsTheHook(t *testing.T) {
 	source, handlers := newFixture(t), newFixture(t)
 	source.Accept(order)
-	ctx, _ := source.deliver(order)
+	ctx, _ := source.Deliver(order)
 	handlers.Postpone(order, 0)
-	handlers.exec(`UPDATE inbox_failures SET had_success = 1`)
+	handlers.Exec(`UPDATE inbox_failures SET had_success = 1`)
 
 	err := handlers.bury(ctx, order, func(details *delivery.Details) {
 		details.Hook = func(context.Context, inbox.Dead) error { return nil }
@@ -381,15 +381,15 @@ func TestA15_SuccessInTheHandlersStoreForbidsTheHook(t *testing.T) {
 
 func TestB14_HookThatIsRunningElsewhereKeepsTheMessageAlive(t *testing.T) {
 	f := newFixture(t)
-	f.lease(order)
-	f.exec(`UPDATE inbox_messages SET consumer = ?`, rowformat.DeadHookConsumer(consumer))
+	f.Lease(order)
+	f.Exec(`UPDATE inbox_messages SET consumer = ?`, rowformat.DeadHookConsumer(consumer))
 
 	ran, err := f.buryWithHook(order, nil)
 
 	require.ErrorIs(t, err, inbox.ErrInFlight)
 	require.NotErrorAs(t, err, new(delivery.DeadHookError))
 	require.False(t, ran)
-	require.Empty(t, f.stored())
+	require.Empty(t, f.Stored())
 }
 
 func TestA30_OnlyADeathWithAHookCountsTowardThePoolLimit(t *testing.T) {
@@ -425,12 +425,12 @@ func TestB18_F5_ConflictInAnIntakeIsStoredUnlessTheFormerNameHasErasedTheID(t *t
 	f.Accept(order)
 	letter := inboxfixture.Message{ID: ident.ReusedID(conflict.Key()), Payload: conflict.Payload}
 
-	f.acceptAsIntake(conflict, delivery.IntakeOptions{Intake: viaIntake})
-	require.Equal(t, []string{"a accepted", letter.ID + " dead"}, f.stored())
-	require.Len(t, f.history(letter), 1)
+	f.AcceptAsIntake(conflict, delivery.IntakeOptions{Intake: viaIntake})
+	require.Equal(t, []string{"a accepted", letter.ID + " dead"}, f.Stored())
+	require.Len(t, f.History(letter), 1)
 
-	f.erase(order.ID)
-	f.rename("old")
+	f.Erase(order.ID)
+	f.Rename("old")
 	err := f.bury(t.Context(), letter, func(details *delivery.Details) { details.ConflictsWith = order.ID })
 	require.ErrorIs(t, err, delivery.ErrDuplicate)
 }

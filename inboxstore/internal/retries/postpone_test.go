@@ -11,10 +11,10 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil"
-	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxfixture"
 	"github.com/watermill-inbox/watermill-inbox/internal/testutil/inboxtest"
 )
 
@@ -29,7 +29,7 @@ var storedOrders = map[string]struct {
 
 // postpone postpones m for an hour, and returns its number of attempts.
 func (f fixture) postpone(ctx context.Context, m inboxfixture.Message, details delivery.Details) (attempts int, err error) {
-	attempts, _, err = f.Protocol.Inbox.Postpone(ctx, m.Postponed(), anHour, details)
+	attempts, _, err = f.Protocol.Inbox.Postpone(ctx, m.Postponed(), inboxfixture.AnHour, details)
 	return attempts, err
 }
 
@@ -58,9 +58,9 @@ func TestB6_B11_PostponeStoresTheWholeMessageUntilItsBackoffEnds(t *testing.T) {
 		require.Equal(t, 2, rows[0].Attempts)
 		require.Equal(t, "failed", rows[0].LastError)
 		require.Equal(t, []string{"orders payment acme k account"},
-			f.column(`SELECT concat_ws(' ', topic, payload, tenant_id, idempotency_key, ordering_key) FROM inbox_stored`))
+			f.Column(`SELECT concat_ws(' ', topic, payload, tenant_id, idempotency_key, ordering_key) FROM inbox_stored`))
 		require.WithinDuration(t, time.Now().Add(time.Hour), f.Find(m.ID)[0].At, 0)
-		require.Len(t, f.history(m), 2)
+		require.Len(t, f.History(m), 2)
 	})
 }
 
@@ -69,9 +69,9 @@ func TestB6_PostponeWithoutBackoffOnlyCounts(t *testing.T) {
 
 	f.Postpone(order, 0)
 
-	require.Empty(t, f.stored())
-	require.Equal(t, 1, f.failureCount(order))
-	require.Equal(t, []string{"failed"}, f.history(order))
+	require.Empty(t, f.Stored())
+	require.Equal(t, 1, f.FailureCount(order))
+	require.Equal(t, []string{"failed"}, f.History(order))
 }
 
 func TestB6_UncountedPostponeLeavesNoHistory(t *testing.T) {
@@ -82,8 +82,8 @@ func TestB6_UncountedPostponeLeavesNoHistory(t *testing.T) {
 	_, err := f.postpone(t.Context(), order, details)
 
 	require.NoError(t, err)
-	require.Equal(t, []string{"retry a accepted"}, f.stored())
-	require.Empty(t, f.history(order))
+	require.Equal(t, []string{"retry a accepted"}, f.Stored())
+	require.Empty(t, f.History(order))
 }
 
 func TestB4_OnlyTheCurrentLeasePostponesAStoredMessage(t *testing.T) {
@@ -92,17 +92,17 @@ func TestB4_OnlyTheCurrentLeasePostponesAStoredMessage(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				f := newFixture(t)
 				test.store(f)
-				lost, _ := f.deliver(order)
-				current, claim := f.deliver(order)
-				before := f.failureCount(order)
+				lost, _ := f.Deliver(order)
+				current, claim := f.Deliver(order)
+				before := f.FailureCount(order)
 
 				_, err := f.postpone(lost, order, inboxtest.BrokerDetails())
 				require.ErrorIs(t, err, inbox.ErrInFlight)
-				require.Equal(t, []string{test.leased}, f.stored())
+				require.Equal(t, []string{test.leased}, f.Stored())
 
 				_, err = f.postpone(current, order, inboxtest.BrokerDetails())
 				require.NoError(t, err)
-				require.Equal(t, []string{test.pending}, f.stored())
+				require.Equal(t, []string{test.pending}, f.Stored())
 				require.Equal(t, before+1, f.Find(order.ID)[0].Attempts)
 				require.WithinDuration(t, time.Now().Add(time.Hour), f.Find(order.ID)[0].At, 0)
 				require.True(t, claim.IsFailureStored())
@@ -114,24 +114,24 @@ func TestB4_OnlyTheCurrentLeasePostponesAStoredMessage(t *testing.T) {
 func TestB12_FailedRetryGetsItsFinalKey(t *testing.T) {
 	f := newFixture(t)
 	f.Postpone(inboxfixture.Message{ID: payment.ID, Payload: payment.Payload}, time.Hour)
-	ctx, _ := f.deliver(payment)
+	ctx, _ := f.Deliver(payment)
 
 	_, err := f.postpone(ctx, payment, inboxtest.BrokerDetails())
 
 	require.NoError(t, err)
-	require.Equal(t, []string{"acme k"}, f.column(`SELECT concat_ws(' ', tenant_id, idempotency_key) FROM inbox_stored`))
+	require.Equal(t, []string{"acme k"}, f.Column(`SELECT concat_ws(' ', tenant_id, idempotency_key) FROM inbox_stored`))
 }
 
 func TestB6_MessageOfAnotherStoreIsPostponedThere(t *testing.T) {
 	source, handlers := newFixture(t), newFixture(t)
 	source.Accept(order)
-	ctx, _ := source.deliver(order)
+	ctx, _ := source.Deliver(order)
 
 	_, err := handlers.postpone(ctx, order, delivery.Details{})
 
 	require.NoError(t, err)
-	require.Equal(t, []string{"a accepted"}, source.stored())
-	require.Empty(t, handlers.stored())
+	require.Equal(t, []string{"a accepted"}, source.Stored())
+	require.Empty(t, handlers.Stored())
 }
 
 func TestA1_FailureUnderAProcessedIDIsCompared(t *testing.T) {
@@ -158,7 +158,7 @@ func TestA1_FailureUnderAProcessedIDIsCompared(t *testing.T) {
 			_, err := f.postpone(t.Context(), test.failed, test.details)
 
 			require.ErrorIs(t, err, test.wantErr)
-			require.Equal(t, test.wantStored, f.stored())
+			require.Equal(t, test.wantStored, f.Stored())
 		})
 	}
 }
@@ -177,14 +177,14 @@ func TestB11_DifferentMessageDoesNotChangeTheRetryOfItsID(t *testing.T) {
 	}
 
 	details.Digest = conflict.Key().Digest
-	require.Equal(t, 1, f.fail(t.Context(), conflict, details), "known by its digest")
+	require.Equal(t, 1, f.Fail(t.Context(), conflict, details), "known by its digest")
 
 	details.Digest = 0
 	details.BrokerMessage = new(conflict.Postponed())
-	require.Equal(t, 1, f.fail(t.Context(), conflict, details), "known by its content")
+	require.Equal(t, 1, f.Fail(t.Context(), conflict, details), "known by its content")
 
-	require.Equal(t, 2, f.failureCount(order))
-	require.Equal(t, []string{"order"}, f.column(`SELECT payload FROM inbox_stored`))
+	require.Equal(t, 2, f.FailureCount(order))
+	require.Equal(t, []string{"order"}, f.Column(`SELECT payload FROM inbox_stored`))
 }
 
 func TestB11_CorrectedMessageReplacesItsRow(t *testing.T) {
@@ -203,9 +203,9 @@ func TestB11_CorrectedMessageReplacesItsRow(t *testing.T) {
 
 			f.Postpone(corrected, time.Hour)
 
-			require.Equal(t, []string{"retry a accepted"}, f.stored())
-			require.Equal(t, []string{"corrected"}, f.column(`SELECT payload FROM inbox_stored`))
-			require.Equal(t, []string{test.mustRun}, f.column(`SELECT must_run FROM inbox_stored`))
+			require.Equal(t, []string{"retry a accepted"}, f.Stored())
+			require.Equal(t, []string{"corrected"}, f.Column(`SELECT payload FROM inbox_stored`))
+			require.Equal(t, []string{test.mustRun}, f.Column(`SELECT must_run FROM inbox_stored`))
 		})
 	}
 }
@@ -216,12 +216,12 @@ func TestB11_RedeliveryWithoutAKeyInheritsTheStoredOne(t *testing.T) {
 
 	f.Postpone(inboxfixture.Message{ID: payment.ID, Payload: payment.Payload}, time.Hour)
 
-	require.Equal(t, []string{"acme k"}, f.column(`SELECT concat_ws(' ', tenant_id, idempotency_key) FROM inbox_stored`))
+	require.Equal(t, []string{"acme k"}, f.Column(`SELECT concat_ws(' ', tenant_id, idempotency_key) FROM inbox_stored`))
 }
 
 func TestB14_FailedDuplicateDoesNotReplaceACompensatedMessage(t *testing.T) {
 	f := newFixture(t)
-	f.compensate(order)
+	f.Compensate(order)
 	d := &delivery.Delivery{Context: t.Context()}
 	d.RecordEntry(delivery.Entry{ID: order.ID})
 	d.CheckHookRecords(consumer)
@@ -229,7 +229,7 @@ func TestB14_FailedDuplicateDoesNotReplaceACompensatedMessage(t *testing.T) {
 	_, err := f.postpone(d, order, inboxtest.BrokerDetails())
 
 	require.ErrorIs(t, err, ident.ErrCompensated)
-	require.Equal(t, []string{"a dead"}, f.stored())
+	require.Equal(t, []string{"a dead"}, f.Stored())
 }
 
 func TestB6_UnchangedCopyOfARetryIsNotCountedButRefreshesItsRow(t *testing.T) {
@@ -239,14 +239,14 @@ func TestB6_UnchangedCopyOfARetryIsNotCountedButRefreshesItsRow(t *testing.T) {
 	details.BrokerMessage.Metadata = map[string]string{"trace": "corrected"}
 	details.FailedInHandler = true
 
-	_, failErr := f.Protocol.Inbox.Fail(t.Context(), failureOf(order), details)
+	_, failErr := f.Protocol.Inbox.Fail(t.Context(), inboxfixture.FailureOf(order), details)
 	_, postponeErr := f.postpone(t.Context(), order, details)
 
 	require.ErrorIs(t, failErr, delivery.ErrAlreadyStored)
 	require.ErrorIs(t, postponeErr, delivery.ErrAlreadyStored)
-	require.Equal(t, 1, f.failureCount(order))
-	require.Contains(t, f.column(`SELECT metadata FROM inbox_stored`)[0], "corrected")
-	require.Equal(t, []string{"1"}, f.column(`SELECT must_run FROM inbox_stored`))
+	require.Equal(t, 1, f.FailureCount(order))
+	require.Contains(t, f.Column(`SELECT metadata FROM inbox_stored`)[0], "corrected")
+	require.Equal(t, []string{"1"}, f.Column(`SELECT must_run FROM inbox_stored`))
 }
 
 func TestB6_CountInAdvanceSkipsStoredMessagesAndLeavesTheirRows(t *testing.T) {
@@ -258,10 +258,10 @@ func TestB6_CountInAdvanceSkipsStoredMessagesAndLeavesTheirRows(t *testing.T) {
 			details.BrokerMessage.Metadata = map[string]string{"trace": "corrected"}
 			details.CountsInAdvance = true
 
-			_, err := f.Protocol.Inbox.Fail(t.Context(), failureOf(order), details)
+			_, err := f.Protocol.Inbox.Fail(t.Context(), inboxfixture.FailureOf(order), details)
 
 			require.ErrorIs(t, err, delivery.ErrAlreadyStored)
-			require.NotContains(t, f.column(`SELECT metadata FROM inbox_stored`)[0], "corrected")
+			require.NotContains(t, f.Column(`SELECT metadata FROM inbox_stored`)[0], "corrected")
 		})
 	}
 }
@@ -269,9 +269,9 @@ func TestB6_CountInAdvanceSkipsStoredMessagesAndLeavesTheirRows(t *testing.T) {
 func TestB6_FailureOfANewMessageIsCounted(t *testing.T) {
 	f := newFixture(t)
 
-	require.Equal(t, 1, f.fail(t.Context(), order, copyOf(order)))
-	require.Equal(t, 2, f.fail(t.Context(), order, copyOf(order)))
-	require.Len(t, f.history(order), 2)
+	require.Equal(t, 1, f.Fail(t.Context(), order, copyOf(order)))
+	require.Equal(t, 2, f.Fail(t.Context(), order, copyOf(order)))
+	require.Len(t, f.History(order), 2)
 }
 
 func TestB11_ReadCopyReturnsTheRetryOfAnID(t *testing.T) {
@@ -292,13 +292,13 @@ func TestA11_InvalidKeyIsNeitherPostponedNorBuried(t *testing.T) {
 
 	require.Error(t, err)
 	require.Error(t, f.bury(t.Context(), invalid, nil))
-	require.Empty(t, f.stored())
+	require.Empty(t, f.Stored())
 }
 
 func TestB6_RetryIsDeliveredWhenItIsDueWithoutAPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
-		messages := f.subscribe(t.Context())
+		messages := f.Subscribe(t.Context())
 
 		f.Postpone(order, time.Second)
 
@@ -314,7 +314,7 @@ func TestB11_CopyIsNotAckedIfItsRowIsTakenDuringTheRefresh(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
 			f.Postpone(order, time.Hour)
-			f.exec(`CREATE TRIGGER race AFTER UPDATE OF payload ON inbox_stored BEGIN ` + race + `; END`)
+			f.Exec(`CREATE TRIGGER race AFTER UPDATE OF payload ON inbox_stored BEGIN ` + race + `; END`)
 
 			_, err := f.postpone(t.Context(), order, copyOf(order))
 
@@ -330,5 +330,5 @@ func TestB11_FailedDeliveryDoesNotReplaceADifferentDeadMessage(t *testing.T) {
 
 	f.Postpone(order, time.Hour)
 
-	require.Equal(t, []string{"retry a accepted", "a dead"}, f.stored())
+	require.Equal(t, []string{"retry a accepted", "a dead"}, f.Stored())
 }
