@@ -3,6 +3,8 @@ package sqlrun
 import (
 	"context"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -12,7 +14,8 @@ import (
 //
 // The statements take lists as one JSON argument, so their text does not depend on the length of a list.
 func JSON(value any) string {
-	text, err := json.Marshal(value)
+	// A PostgreSQL database with the encoding SQL_ASCII cannot decode the escapes of U+2028 and U+2029.
+	text, err := jsonv2.Marshal(value, json.DefaultOptionsV1(), jsontext.EscapeForJS(false))
 	if err != nil {
 		panic(err)
 	}
