@@ -51,6 +51,19 @@ func (s protocol) CompleteLease(ctx context.Context, key inbox.Key, lease delive
 	return s.leases.Complete(ctx, key, lease)
 }
 
+// IsDelivering implements [storeapi.Leases].
+func (s protocol) IsDelivering(key inbox.Key) bool {
+	return s.Validate() == nil && s.leases.IsDelivering(key)
+}
+
+// CompleteAccepted implements [storeapi.Leases].
+func (s protocol) CompleteAccepted(ctx context.Context, key inbox.Key) (inbox.Outcome, error) {
+	if err := s.Validate(); err != nil {
+		return inbox.InFlight, err
+	}
+	return s.leases.CompleteAccepted(ctx, key)
+}
+
 // ReleaseLease implements [storeapi.Leases].
 func (s protocol) ReleaseLease(ctx context.Context, key inbox.Key, lease delivery.Lease) error {
 	if err := s.Validate(); err != nil {

@@ -76,7 +76,7 @@ func TestC5_DelayInAContext(t *testing.T) {
 		},
 		"Collect": {
 			add: func(ctx context.Context, outbox store) error {
-				collecting, stage := storeapi.OutboxOf(outbox).Collect(context.Background())
+				collecting, collected := storeapi.OutboxOf(outbox).Collect(context.Background())
 				if err := outbox.Publisher().Publish("t", delayedMessages(collecting)...); err != nil {
 					return err
 				}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 )
 
@@ -36,6 +37,6 @@ func (p sqlProtocol) ExamineKeys(keys []string) { p.store.queue.Cursors().Enqueu
 func (p sqlProtocol) Wake() <-chan struct{}     { return p.store.queue.Wake() }
 func (p sqlProtocol) WakeUp()                   { p.store.queue.WakeUp() }
 
-func (p sqlProtocol) Collect(ctx context.Context) (context.Context, func(context.Context) error) {
+func (p sqlProtocol) Collect(ctx context.Context) (context.Context, storeapi.Collected) {
 	return collect(ctx, p.store)
 }

@@ -9,13 +9,14 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/internal/backend"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery/output"
+	"github.com/watermill-inbox/watermill-inbox/internal/delivery/storeapi"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // collector buffers the messages published by a handler that runs outside a transaction. They are
 // inserted into the outbox later, in a transaction.
 type collector struct {
-	work *uow.UnitOfWork
+	store *Store
 
 	mu     sync.Mutex
 	buffer []collectedEntry
@@ -34,20 +35,25 @@ type collectedEntry struct {
 type collectorKey struct{}
 
 // collect implements [storeapi.OutboxProtocol.Collect].
-func collect(ctx context.Context, store *Store) (context.Context, func(ctx context.Context) error) {
-	c := &collector{work: store.UnitOfWork()}
-	insertAll := func(ctx context.Context) error {
-		// Publish has already copied each message's delay into its metadata. Hide any delay in ctx, which would
-		// otherwise apply to the messages that were published without one.
-		return insertCollected(output.WithoutDelay(ctx), store, c.closeAndList())
-	}
-	return context.WithValue(ctx, collectorKey{}, c), insertAll
+func collect(ctx context.Context, store *Store) (context.Context, storeapi.Collected) {
+	c := &collector{store: store}
+	return context.WithValue(ctx, collectorKey{}, c), c
 }
+
+// Insert implements [storeapi.Collected].
+func (c *collector) Insert(ctx context.Context) error {
+	// Publish has already copied each message's delay into its metadata. Hide any delay in ctx, which would
+	// otherwise apply to the messages that were published without one.
+	return insertCollected(output.WithoutDelay(ctx), c.store, c.closeAndList())
+}
+
+// Close implements [storeapi.Collected].
+func (c *collector) Close() (hasEntries bool) { return len(c.closeAndList()) > 0 }
 
 // collectorOf returns the message buffer that Collect put in ctx. It returns nil if there is none,
 // or if the buffer's store does not use work.
 func collectorOf(ctx context.Context, work *uow.UnitOfWork) *collector {
-	if c, _ := ctx.Value(collectorKey{}).(*collector); c != nil && c.work == work {
+	if c, _ := ctx.Value(collectorKey{}).(*collector); c != nil && c.store.UnitOfWork() == work {
 		return c
 	}
 	return nil
@@ -135,7 +141,7 @@ func (c *collector) amend(ctx context.Context, a amendment, tableResult inbox.Ch
 	// The handler may have made this call in a transaction that it has begun itself. A rollback would undo a change to
 	// the table, so it must remove the buffered amendment too. AfterEnd fails if ctx has no transaction whose end it
 	// can observe, and the amendment then stays.
-	_ = backend.Of(c.work).AfterEnd(ctx, func(committed bool) {
+	_ = backend.Of(c.store.UnitOfWork()).AfterEnd(ctx, func(committed bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 

@@ -33,9 +33,9 @@ func (c *stagingContext) Value(key any) any {
 func TestC1_PublishFailsIfItsBufferClosesMeanwhile(t *testing.T) {
 	work := testdb.New(t).Work
 	outbox := outboxstore.New(work)
-	collecting, stage := storeapi.OutboxOf(outbox).Collect(t.Context())
+	collecting, collected := storeapi.OutboxOf(outbox).Collect(t.Context())
 	other, _ := storeapi.OutboxOf(outbox).Collect(t.Context())
-	closing := &stagingContext{Context: other, stage: func() { require.NoError(t, work.Do(t.Context(), stage)) }}
+	closing := &stagingContext{Context: other, stage: func() { require.NoError(t, work.Do(t.Context(), collected.Insert)) }}
 	late := message.NewMessageWithContext(collecting, "late", nil)
 	next := message.NewMessageWithContext(closing, "next", nil)
 

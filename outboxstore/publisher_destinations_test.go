@@ -16,12 +16,12 @@ func TestC1_EachMessageOfACallKeepsItsDestination(t *testing.T) {
 	work := testdb.New(t).Work
 	outbox := outboxstore.New(work)
 	failingCtx, _ := storeapi.OutboxOf(outbox).Collect(t.Context())
-	succeedingCtx, insertCollected := storeapi.OutboxOf(outbox).Collect(t.Context())
+	succeedingCtx, collected := storeapi.OutboxOf(outbox).Collect(t.Context())
 	discarded := message.NewMessageWithContext(failingCtx, "discarded", nil)
 	committed := message.NewMessageWithContext(succeedingCtx, "committed", nil)
 
 	require.NoError(t, outbox.Publisher().Publish("orders", discarded, committed))
-	require.NoError(t, work.Do(t.Context(), insertCollected))
+	require.NoError(t, work.Do(t.Context(), collected.Insert))
 
 	rows, err := outbox.List(t.Context(), outboxstore.Filter{})
 	require.NoError(t, err)

@@ -22,10 +22,16 @@ ON a.box = $1 AND a.name = UNHEX(g.name) AND a.message_id = UNHEX(g.id) AND a.fa
 {whole} SELECT {collect} FROM {gone} {lock a} SKIP LOCKED;
 DELETE a FROM {gone}
 
--- name: insert_inbox_attempt
-{insert} VALUES ('inbox', $1, $2, {now}, $3, $4, $5);
-SELECT name, message_id FROM inbox_schema_attempts FORCE INDEX (PRIMARY)
-WHERE box = 'inbox' AND name = $1 AND message_id = $2 LIMIT 1 OFFSET $6;
+-- Expands $1, a JSON array of inbox entries, into the table g.
+-- part: entries
+JSON_TABLE($1, '$[*]' COLUMNS (consumer VARBINARY(255) PATH '$.consumer', id VARBINARY(255) PATH '$.id', number INT PATH '$.number',
+    tenant VARBINARY(255) PATH '$.tenant', error TEXT CHARACTER SET utf8mb4 PATH '$.error')) AS g
+
+-- name: insert_inbox_attempts
+{insert} SELECT 'inbox', g.consumer, g.id, {now}, g.number, g.tenant, g.error FROM {entries};
+SELECT a.name, a.message_id FROM {entries}
+STRAIGHT_JOIN inbox_schema_attempts AS a FORCE INDEX (PRIMARY) ON a.box = 'inbox' AND a.name = g.consumer AND a.message_id = g.id
+GROUP BY a.name, a.message_id HAVING COUNT(*) > $2;
 
 -- name: insert_outbox_attempts
 {insert} SELECT 'outbox', o.topic, o.message_id, {now}, o.rejections, o.tenant_id, o.last_error FROM {seqs $1} {row outbox_messages};

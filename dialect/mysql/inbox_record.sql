@@ -22,8 +22,8 @@ WHERE seq = $1 AND (lease_token = $2 OR $2 = '' AND (state <> 'leased' OR lease_
 
 -- name: set_must_run
 SELECT MAX(seq) INTO @inbox_held FROM inbox_stored FORCE INDEX (inbox_stored_id)
-WHERE consumer = $1 AND message_id = $2 AND NOT must_run AND (LENGTH($3) = 0 OR lease_token = $3)
-  AND ($4 OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner $1} AND f.message_id = $2));
+WHERE consumer = $1 AND message_id = $2 AND NOT must_run
+  AND ($3 OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner $1} AND f.message_id = $2));
 UPDATE inbox_stored SET must_run = TRUE WHERE seq = @inbox_held;
 
 -- name: find_copies

@@ -18,10 +18,11 @@ INSERT INTO inbox_stored (seq, consumer, message_id, topic, payload, metadata, l
 SELECT {first}, $1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $10, {now} + $11, $12, $13, $14, $15 {unless_kept};
 
 -- name: back_off_claimed
-SELECT seq FROM inbox_stored WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
-UPDATE inbox_stored AS o FORCE INDEX (PRIMARY)
-SET o.state = 'accepted', {unleased}, o.last_error = $3, o.rejections = $4, o.due_at = {now} + $5
-WHERE o.seq = $1 AND o.lease_token = $2 AND o.state = 'leased';
+{held};
+UPDATE {leases} {row inbox_stored}
+SET o.state = 'accepted', {unleased}, o.last_error = g.error, o.rejections = g.failures, o.due_at = {now} + g.delay,
+    o.must_run = o.must_run OR g.must_run
+WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- name: insert_blocked
 {alone};

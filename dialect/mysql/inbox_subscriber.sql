@@ -17,8 +17,8 @@ WHERE CASE
 END;
 
 -- name: mark_started
-SELECT seq FROM inbox_stored FORCE INDEX (PRIMARY) WHERE seq = $1 AND lease_token = $2 AND state = 'leased' FOR UPDATE;
-UPDATE inbox_stored FORCE INDEX (PRIMARY) SET lease_owner = REPLACE(lease_owner, $3, '') WHERE seq = $1 AND lease_token = $2 AND state = 'leased';
+SELECT o.seq FROM {leases} {row inbox_stored} WHERE o.lease_token = g.lease_token AND o.state = 'leased' {lock o};
+UPDATE {leases} {row inbox_stored} SET o.lease_owner = REPLACE(o.lease_owner, $2, '') WHERE o.lease_token = g.lease_token AND o.state = 'leased';
 
 -- name: delete_leased_retries
 DELETE o FROM {leases} {row inbox_stored} WHERE o.lease_token = g.lease_token AND o.state = 'leased';

@@ -48,7 +48,7 @@ JSON_TABLE({1}, '$[*]' COLUMNS (place FOR ORDINALITY, seq BIGINT PATH '$')) AS g
 -- part: leases
 JSON_TABLE($1, '$[*]' COLUMNS (seq BIGINT PATH '$.seq', lease_token VARBINARY(64) PATH '$.lease_token', delay BIGINT PATH '$.delay',
     error TEXT CHARACTER SET utf8mb4 PATH '$.error', held TINYINT PATH '$.held', allowed BIGINT PATH '$.allowed',
-    unused INT PATH '$.unused')) AS g
+    unused INT PATH '$.unused', failures INT PATH '$.failures', must_run TINYINT PATH '$.must_run')) AS g
 
 -- Expands $1, a JSON array of {lease_token, seqs}, into the table g, with one row per sequence number.
 -- part: claims

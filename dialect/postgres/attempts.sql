@@ -7,20 +7,23 @@
 -- name: lock_attempts_table
 LOCK TABLE inbox_schema_attempts IN ROW EXCLUSIVE MODE NOWAIT;
 
--- Adds an inbox entry. Returns its name and message ID if the message may now have too many entries.
+-- Adds an inbox entry for each message. Returns the name and message ID of those that may now have too
+-- many entries.
 --
 -- At Serializable, the entries are not counted, because reading them would make the transactions of
 -- different messages abort each other. The purge then deletes the excess entries when they expire.
 --
--- Arguments: $1 consumer, $2 message ID, $3 attempt number, $4 tenant, $5 error, $6 entries to keep.
--- name: insert_inbox_attempt
+-- Arguments: $1 JSON array of {consumer, id, number, tenant, error}, with distinct messages, $2 entries to keep.
+-- name: insert_inbox_attempts
 WITH added AS (
     INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
-    VALUES ('inbox', $1::text, $2::text, clock_timestamp(), $3::int, $4::text, $5::text)
+    SELECT 'inbox', g.consumer, g.id, clock_timestamp(), g.number, g.tenant, g.error
+    FROM json_to_recordset($1::text::json) AS g(consumer text, id text, number int, tenant text, error text)
+    RETURNING name, message_id
 )
-SELECT name, message_id FROM inbox_schema_attempts
-WHERE box = 'inbox' AND name = $1::text AND message_id = $2::text AND current_setting('transaction_isolation') <> 'serializable'
-OFFSET $6::int - 1 LIMIT 1;
+SELECT name, message_id FROM added AS g
+WHERE current_setting('transaction_isolation') <> 'serializable'
+  AND (SELECT count(*) FROM inbox_schema_attempts AS a WHERE a.box = 'inbox' AND a.name = g.name AND a.message_id = g.message_id) >= $2::int;
 
 -- Adds an entry for each outbox row that this transaction has rejected. Returns the name and message
 -- ID of the messages that may now have too many entries.

@@ -2,26 +2,25 @@
 --
 -- A failure record is a message's row in inbox_failures, which holds its failure count.
 
--- Records a failed delivery and returns the message's number of failed deliveries. A new failure
--- record starts at 1.
+-- Records a failed delivery of each message. A new failure record starts at 1. Returns each message's ID,
+-- its number of failed deliveries, and the microseconds since its first failure.
 --
 -- Arguments:
 --   $1  consumer
---   $2  message ID
---   $3  topic
---   $4  error text
---   $5  increment: 1, or 0 if the delivery is already counted or must not count
---   $6  whether the handler has failed, which sets must_run
+--   $2  JSON array of {id, topic, error, must_run}, with distinct IDs. must_run is 1 if the handler has
+--       failed, and otherwise 0.
+--   $3  increment: 1, or 0 if the deliveries are already counted or must not count
 --
 -- Handler transactions never write inbox_failures, so this statement waits only briefly, for
 -- another update of the same failure record.
--- name: increment_failure_count
+-- name: increment_failure_counts
 INSERT INTO inbox_failures AS f (consumer, message_id, topic, attempts, last_error, must_run)
-VALUES ($1, $2, $3, greatest(1, $5::int), $4, $6::boolean)
+SELECT $1::text, g.id, g.topic, 1, g.error, g.must_run = 1
+FROM json_to_recordset($2::text::json) AS g(id text, topic text, error text, must_run int)
 ON CONFLICT (consumer, message_id) DO UPDATE
-SET topic = excluded.topic, attempts = f.attempts + $5::int, last_error = excluded.last_error, last_failed_at = now(),
+SET topic = excluded.topic, attempts = f.attempts + $3::int, last_error = excluded.last_error, last_failed_at = now(),
     must_run = f.must_run OR excluded.must_run
-RETURNING attempts;
+RETURNING message_id, attempts, (extract(epoch FROM now() - first_failed_at) * 1000000)::bigint;
 
 -- Decrements a message's failure count. The library may count a delivery as failed before the
 -- handler runs, so that a crash counts as an attempt. This statement takes that back if the
@@ -58,12 +57,6 @@ SELECT had_success FROM inbox_failures WHERE consumer = $1 AND message_id = $2 F
 -- name: delete_failure_count
 DELETE FROM inbox_failures WHERE consumer = $1 AND message_id = $2;
 
--- Returns the microseconds since a message's first failure, or no row if it has no failure record.
---
--- Arguments: $1 consumer, $2 message ID.
--- name: read_failing_duration
-SELECT (extract(epoch FROM now() - first_failed_at) * 1000000)::bigint FROM inbox_failures WHERE consumer = $1::text AND message_id = $2::text;
-
 -- Moves the first failure of each of a consumer's messages forward by the length of a pause that ends
 -- now, so that the pause does not count toward the message's grace period.
 --
@@ -79,3 +72,14 @@ WHERE consumer = $1::text;
 -- Arguments: $1 sequence number, $2 lease token.
 -- name: lock_leased
 SELECT seq FROM inbox_stored WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased' FOR UPDATE SKIP LOCKED;
+
+-- Sets must_run in the rows of inbox_stored whose lease tokens are still current.
+--
+-- Arguments: $1 JSON array of {seq, lease_token}.
+-- name: set_must_run_of_leased
+WITH g AS MATERIALIZED (
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
+)
+UPDATE inbox_stored AS o SET must_run = true
+FROM g
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND NOT o.must_run;

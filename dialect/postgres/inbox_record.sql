@@ -36,12 +36,11 @@ FOR UPDATE;
 
 -- Sets must_run in a stored message's row, if the argument or the message's failure record says so.
 --
--- Arguments: $1 queue name, $2 message ID, $3 the lease token that the row must have, or '' for any,
--- $4 whether the message is known to need the flag.
+-- Arguments: $1 queue name, $2 message ID, $3 whether the message is known to need the flag.
 -- name: set_must_run
 UPDATE inbox_stored SET must_run = true
-WHERE consumer = $1::text AND message_id = $2::text AND NOT must_run AND ($3::text = '' OR lease_token = $3::text)
-  AND ($4::boolean OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner $1::text} AND f.message_id = $2::text));
+WHERE consumer = $1::text AND message_id = $2::text AND NOT must_run
+  AND ($3::boolean OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner $1::text} AND f.message_id = $2::text));
 
 -- Returns the ID and metadata of a queue's rows in a range of IDs. The range covers the IDs of the
 -- form "ID#DIGEST" for one message.

@@ -48,21 +48,21 @@ ON CONFLICT (consumer, message_id) DO UPDATE
 SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL,
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;
 
--- Ends the lease of a stored message whose delivery has failed, and makes the message due after the
--- backoff. Returns its sequence number, or no row if the lease token is no longer current.
+-- Ends the leases of stored messages whose deliveries have failed, and makes each due after its backoff.
+-- Returns the sequence numbers of the rows whose lease tokens were still current.
 --
--- Arguments:
---   $1  sequence number
---   $2  lease token
---   $3  error text
---   $4  number of failed deliveries
---   $5  backoff in microseconds
+-- Arguments: $1 JSON array of {seq, lease_token, error, failures, delay, must_run}. failures is the number
+-- of failed deliveries, and delay the backoff in microseconds. must_run is 1 to set that flag, and otherwise 0.
 -- name: back_off_claimed
-UPDATE inbox_stored
-SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = $3::text, rejections = $4::int,
-    due_at = now() + $5::bigint * interval '1 microsecond'
-WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
-RETURNING seq;
+WITH g AS MATERIALIZED (
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text, error text, failures int, delay bigint, must_run int)
+)
+UPDATE inbox_stored AS o
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = g.error, rejections = g.failures,
+    due_at = now() + g.delay * interval '1 microsecond', must_run = o.must_run OR g.must_run = 1
+FROM g
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
+RETURNING o.seq;
 
 -- Stores a message in a retry queue, behind the unfinished messages of its ordering key. It changes
 -- nothing if the queue already has the message ID.

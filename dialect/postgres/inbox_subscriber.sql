@@ -30,14 +30,18 @@ WHERE (SELECT o.due_at FROM inbox_stored AS o
    OR (SELECT true FROM inbox_stored AS o
        WHERE o.consumer = g.queue AND o.state = 'leased' AND {open_keyed o} AND {free_at o} < now() ORDER BY {free_at o} LIMIT 1);
 
--- Records that the delivery of a claimed message has started, by removing a suffix from its lease
--- owner. Returns the sequence number, or no row if the lease token is no longer current.
+-- Records that the deliveries of claimed messages have started, by removing a suffix from their lease
+-- owners. Returns the sequence numbers of the rows whose lease tokens are still current.
 --
--- Arguments: $1 sequence number, $2 lease token, $3 suffix.
+-- Arguments: $1 JSON array of {seq, lease_token}, $2 suffix.
 -- name: mark_started
-UPDATE inbox_stored SET lease_owner = replace(lease_owner, $3::text, '')
-WHERE seq = $1::bigint AND lease_token = $2::text AND state = 'leased'
-RETURNING seq;
+WITH g AS MATERIALIZED (
+    SELECT * FROM json_to_recordset($1::text::json) AS l(seq bigint, lease_token text)
+)
+UPDATE inbox_stored AS o SET lease_owner = replace(o.lease_owner, $2::text, '')
+FROM g
+WHERE o.seq = ANY (ARRAY(SELECT seq FROM g)) AND o.seq = g.seq AND o.lease_token = g.lease_token AND o.state = 'leased'
+RETURNING o.seq;
 
 -- Deletes messages from a retry queue after their delivery was acked. A row whose lease token is no
 -- longer current is kept.

@@ -8,9 +8,11 @@ max({now}, coalesce((SELECT max(a.failed_at) + 1 FROM inbox_schema_attempts AS a
 
 -- The two statements that add entries return every message, because trim_attempts needs no round trip
 -- here. Their WHERE clause uses the last argument, which some drivers require.
--- name: insert_inbox_attempt
+-- name: insert_inbox_attempts
 INSERT INTO inbox_schema_attempts (box, name, message_id, failed_at, attempt, tenant_id, error_text)
-SELECT 'inbox', ?1, ?2, {next_time 'inbox', ?1, ?2}, ?3, ?4, ?5 WHERE ?6 > 0
+SELECT 'inbox', g.value ->> 'consumer', g.value ->> 'id', {next_time 'inbox', g.value ->> 'consumer', g.value ->> 'id'},
+       g.value ->> 'number', g.value ->> 'tenant', g.value ->> 'error'
+FROM json_each(?1) AS g WHERE ?2 > 0
 RETURNING name, message_id;
 
 -- name: insert_outbox_attempts

@@ -17,8 +17,8 @@ WHERE seq = ?1 AND (lease_token = ?2 OR ?2 = '' AND (state <> 'leased' OR lease_
 
 -- name: set_must_run
 UPDATE inbox_stored SET must_run = 1
-WHERE consumer = ?1 AND message_id = ?2 AND NOT must_run AND (?3 = '' OR lease_token = ?3)
-  AND (?4 OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner ?1} AND f.message_id = ?2));
+WHERE consumer = ?1 AND message_id = ?2 AND NOT must_run
+  AND (?3 OR (SELECT f.must_run FROM inbox_failures AS f WHERE f.consumer = {owner ?1} AND f.message_id = ?2));
 
 -- name: find_copies
 SELECT message_id, metadata FROM inbox_stored WHERE {selective consumer = ?1} AND message_id >= ?2 AND message_id < ?3;

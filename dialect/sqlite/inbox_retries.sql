@@ -14,10 +14,10 @@ SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NU
     last_error = excluded.last_error, rejections = excluded.rejections, due_at = excluded.due_at;
 
 -- name: back_off_claimed
-UPDATE inbox_stored
-SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = ?3, rejections = ?4,
-    due_at = CAST(unixepoch('subsec') * 1000000 AS INTEGER) + ?5
-WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'
+UPDATE inbox_stored AS o
+SET state = 'accepted', lease_token = NULL, lease_owner = NULL, lease_until = NULL, last_error = g.value ->> 'error',
+    rejections = g.value ->> 'failures', due_at = {now} + (g.value ->> 'delay'), must_run = o.must_run OR (g.value ->> 'must_run')
+{from_leases}
 RETURNING seq;
 
 -- name: insert_blocked

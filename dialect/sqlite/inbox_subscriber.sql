@@ -19,8 +19,8 @@ OR EXISTS (SELECT 1 FROM inbox_stored AS o
            WHERE {selective o.consumer = g.value} AND o.state = 'leased' AND o.ordering_key IS NULL AND o.lease_until < {now})
 
 -- name: mark_started
-UPDATE inbox_stored SET lease_owner = replace(lease_owner, ?3, '')
-WHERE seq = ?1 AND lease_token = ?2 AND state = 'leased'
+UPDATE inbox_stored AS o SET lease_owner = replace(lease_owner, ?2, '')
+{from_leases}
 RETURNING seq;
 
 -- name: delete_leased_retries

@@ -161,6 +161,12 @@ func (e *Effects) OnCommitWithEffects(retain func(context.Context) error) {
 	e.withLock(func() { e.retainFuncs = append(e.retainFuncs, retain) })
 }
 
+// HasCommitFuncs reports whether the run has called [Effects.OnCommitWithEffects].
+func (e *Effects) HasCommitFuncs() (found bool) {
+	e.withLock(func() { found = len(e.retainFuncs) > 0 })
+	return found
+}
+
 // BeforeCommit calls the functions from [Effects.OnCommitWithEffects] if the run has had an effect. It is called after
 // End, in the transaction that marks the message as processed.
 func (e *Effects) BeforeCommit(ctx context.Context) error {

@@ -143,6 +143,13 @@ func (h *Handling) End() (separate bool) {
 	return h.needsSeparateTx
 }
 
+// HasWrites reports whether the run has deferred functions or completions. The result is final after [Handling.End].
+func (h *Handling) HasWrites() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return len(h.deferred) > 0 || len(h.completions) > 0
+}
+
 // RunDeferred calls the deferred functions, after the message has been marked as processed or dead. It
 // can be called again if that transaction is retried. h may be nil.
 func (h *Handling) RunDeferred(ctx context.Context) error {

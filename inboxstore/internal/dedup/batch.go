@@ -256,17 +256,8 @@ func (s *Table) findConflicts(ctx context.Context, b *keyBatch, slots []int) err
 		wanted[n].N = n
 	}
 
-	var n int
-	var columns inboxRowColumns
-	dest := append([]any{&n}, columns.dest()...)
-
-	return s.db.Each(ctx, "find_inbox_rows", []any{b.keys[0].Consumer, sqlrun.JSON(wanted)}, func(scan sqlrun.Scan) error {
-		if err := scan(dest...); err != nil {
-			return err
-		}
-
+	return s.findEach(ctx, b.keys[0].Consumer, wanted, func(n int, row Row) error {
 		slot := slots[n]
-		row := columns.row()
 
 		// The Claim shows that a subscriber is delivering this very row, but the row was not fenced, because the
 		// subscriber uses another store. Reporting a duplicate would lose the message.

@@ -10,6 +10,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/record"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // This file reads the inbox row that has a message's ID or idempotency key, and compares the two messages.
@@ -74,6 +75,35 @@ func findArgs(key inbox.Key) []any {
 func (s *Table) State(ctx context.Context, consumer, id string) (state string, err error) {
 	_, err = s.db.Row(ctx, "read_inbox_state", []any{consumer, id}, &state)
 	return state, err
+}
+
+// States is like [Table.State] for several messages of one consumer.
+func (s *Table) States(ctx context.Context, consumer string, ids []string) ([]string, error) {
+	wanted := make([]keyJSON, len(ids))
+	for n, id := range ids {
+		wanted[n] = keyJSON{N: n, ID: id}
+	}
+
+	states := make([]string, len(ids))
+	err := s.findEach(ctx, consumer, wanted, func(n int, row Row) error {
+		states[n] = row.State
+		return nil
+	})
+	return states, err
+}
+
+// findEach is like [Table.Find] for several keys. It calls found for each that has a row, with the key's N.
+func (s *Table) findEach(ctx context.Context, consumer string, keys []keyJSON, found func(n int, row Row) error) error {
+	var n int
+	var columns inboxRowColumns
+	dest := append([]any{&n}, columns.dest()...)
+
+	return s.db.Each(ctx, "find_inbox_rows", []any{consumer, sqlrun.JSON(keys)}, func(scan sqlrun.Scan) error {
+		if err := scan(dest...); err != nil {
+			return err
+		}
+		return found(n, columns.row())
+	})
 }
 
 // Delete deletes a message's inbox row, in the transaction of ctx.

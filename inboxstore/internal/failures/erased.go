@@ -7,56 +7,75 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/record"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/inboxtx"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 )
 
 // requireUnerased returns [inbox.ErrInFlight] if a failed message was erased while its handler ran.
 // That rolls back the error text, which may contain the erased data, and ends the delivery's
-// retries. Call it after writing the failure count, which waits for a concurrent erasure.
-func (s *Table) requireUnerased(ctx context.Context, consumer, id string, opts record.Options) error {
-	if !needsErasureCheck(ctx, consumer, id, opts) {
+// retries. Call it after writing the failure counts, which waits for a concurrent erasure.
+func (s *Table) requireUnerased(ctx context.Context, failures []*Failure) error {
+	var checked []*Failure
+	var ids []string
+	for _, f := range failures {
+		if f.needsErasureCheck() {
+			checked = append(checked, f)
+			ids = append(ids, f.MessageID)
+		}
+	}
+	if len(checked) == 0 {
 		return nil
 	}
 
-	state, err := s.dedup.State(ctx, consumer, id)
+	states, err := s.dedup.States(ctx, checked[0].Consumer, ids)
 	if err != nil {
 		return err
 	}
 
-	// An erasure leaves an inbox row that says "processed". Without one, the stored rows need not be read. The exception
-	// is a "reused-" message, all of whose rows an erasure deletes, also while the inbox delivers it.
-	mayBeDeleted := state == "" && rowformat.IsReused(id) && rowclaim.OfMessage(ctx, inbox.Key{Consumer: consumer, MessageID: id}) != nil
-	if state != dedup.Processed && !mayBeDeleted {
-		return nil
-	}
-
-	rows, err := s.facts.ReadMessage(ctx, consumer, id)
-	if err != nil {
-		return err
-	}
-	if mayBeDeleted && len(rows.Stored) == 0 {
-		return inbox.ErrInFlight
-	}
-	if row := rows.CurrentRow(); row != nil && row.Erased {
-		return inbox.ErrInFlight
+	for i, f := range checked {
+		erased, err := s.isErased(ctx, f, states[i])
+		if err != nil {
+			return err
+		}
+		if erased {
+			return inbox.ErrInFlight
+		}
 	}
 
 	return nil
 }
 
-// needsErasureCheck reports whether requireUnerased must check the failure that opts describes. It need not in two
-// cases:
+// isErased reports whether the message of f has been erased. state is that of its inbox row.
+func (s *Table) isErased(ctx context.Context, f *Failure, state string) (bool, error) {
+	// An erasure leaves an inbox row that says "processed". Without one, the stored rows need not be read. The exception
+	// is a "reused-" message, all of whose rows an erasure deletes, also while the inbox delivers it.
+	mayBeDeleted := state == "" && rowformat.IsReused(f.MessageID) && f.Claim != nil
+	if state != dedup.Processed && !mayBeDeleted {
+		return false, nil
+	}
+
+	rows, err := s.facts.ReadMessage(ctx, f.Consumer, f.MessageID)
+	if err != nil {
+		return false, err
+	}
+	if mayBeDeleted && len(rows.Stored) == 0 {
+		return true, nil
+	}
+
+	row := rows.CurrentRow()
+	return row != nil && row.Erased, nil
+}
+
+// needsErasureCheck reports whether requireUnerased must check f. It need not in two cases:
 //
 // A provisional count stores no error text, so it cannot bring back erased data.
 //
 // A broker's message can fail before the inbox stage has confirmed its key. Other messages can arrive with the same
 // ID, and the erasure of one must not keep their failures from being counted.
-func needsErasureCheck(ctx context.Context, consumer, id string, opts record.Options) bool {
-	idMayChange := opts.Broker && !opts.KeyConfirmed && !opts.GeneratedID
-	idMayBeShared := idMayChange && rowclaim.OfMessage(ctx, inbox.Key{Consumer: consumer, MessageID: id}) == nil
-	return !opts.CountsInAdvance && !idMayBeShared
+func (f *Failure) needsErasureCheck() bool {
+	idMayChange := f.Options.Broker && !f.Options.KeyConfirmed && !f.Options.GeneratedID
+	idMayBeShared := idMayChange && f.Claim == nil
+	return !f.Options.CountsInAdvance && !idMayBeShared
 }
 
 // LockConflictsOf makes the erasure of an ID and the dead letters of its conflicts wait for each other, until the
@@ -80,14 +99,9 @@ func ConflictLockName(consumer string) string {
 // LockAndDeleteCount deletes a failure count, and makes its other writers wait until the transaction ends. A
 // delete locks nothing if there is no count, so an upsert first creates or locks the row.
 func (s *Table) LockAndDeleteCount(ctx context.Context, consumer, id string) error {
-	const (
-		noTopic         = ""
-		noError         = ""
-		noIncrement     = 0
-		failedInHandler = false
-	)
-	args := []any{consumer, id, noTopic, noError, noIncrement, failedInHandler}
-	if _, err := s.db.Row(ctx, "increment_failure_count", args, new(int)); err != nil {
+	const noIncrement = 0
+	placeholder := &Failure{Consumer: consumer, MessageID: id}
+	if err := s.upsertCounts(ctx, []*Failure{placeholder}, noIncrement, inboxtx.Unescaped); err != nil {
 		return err
 	}
 

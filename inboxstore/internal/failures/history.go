@@ -1,14 +1,13 @@
 package failures
 
 import (
-	"cmp"
 	"context"
+	"slices"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/inboxtx"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/record"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/activity"
 	"github.com/watermill-inbox/watermill-inbox/uow"
@@ -20,34 +19,28 @@ func (s *Table) Attempts(ctx context.Context, consumer, id string) ([]inbox.Atte
 	return s.history.Attempts(ctx, labelInErrors, consumer, id)
 }
 
-// AddAttemptIfRunning adds a counted failure to the message's history, in the transaction that counted
-// it. It skips a delivery that has lost its lease or whose message is processed, so that the error
-// of an erased message cannot come back.
-func (s *Table) AddAttemptIfRunning(
-	ctx context.Context,
-	key inbox.Key,
-	cause string,
-	number int,
-	opts record.Options,
-	escape inboxtx.Escape,
-) error {
-	if opts.CountsInAdvance {
-		return nil
+// AddAttempts adds counted failures to their messages' histories, in the transaction that counted them.
+func (s *Table) AddAttempts(ctx context.Context, failures []*Failure, escape inboxtx.Escape) error {
+	always := func(context.Context, *Failure) (bool, error) { return true, nil }
+	return s.addAttemptsIf(ctx, failures, escape, always)
+}
+
+// AddAttemptsIfRunning is like [Table.AddAttempts], but skips a delivery that has lost its lease or whose message is
+// processed, so that the error of an erased message cannot come back. It also skips a count in advance.
+func (s *Table) AddAttemptsIfRunning(ctx context.Context, failures []*Failure, escape inboxtx.Escape) error {
+	failures = slices.DeleteFunc(slices.Clone(failures), func(f *Failure) bool { return f.Options.CountsInAdvance })
+	return s.addAttemptsIf(ctx, failures, escape, s.isRunning)
+}
+
+// isRunning reports whether the failed delivery still has its message.
+func (s *Table) isRunning(ctx context.Context, f *Failure) (bool, error) {
+	if s.hasOwnRow(f) {
+		return s.db.Row(ctx, "lock_leased", []any{f.Claim.Lease.Seq, f.Claim.Lease.Receipt}, new(int64))
 	}
 
-	key.Tenant = cmp.Or(key.Tenant, opts.Tenant)
-
-	// A stored message is still running if its lease token is current, which lock_leased tests by locking the row. Any
-	// other message is still running unless its inbox row says that it is processed, as it does after an erasure.
-	stillRunning := func(ctx context.Context) (bool, error) {
-		if claim := rowclaim.OfMessage(ctx, key); claim != nil && claim.BelongsTo(s.db.Work()) {
-			return s.db.Row(ctx, "lock_leased", []any{claim.Lease.Seq, claim.Lease.Receipt}, new(int64))
-		}
-
-		state, err := s.dedup.State(ctx, key.Consumer, key.MessageID)
-		return state != dedup.Processed, err
-	}
-	return s.AddAttempt(ctx, key, escape(inbox.Clean(cause, record.MaxErrorLength)), number, stillRunning)
+	// An erasure leaves an inbox row that says "processed".
+	state, err := s.dedup.State(ctx, f.Consumer, f.MessageID)
+	return state != dedup.Processed, err
 }
 
 // RecordDeath adds the last error of a message that the transaction of ctx has marked as dead to its history. After
@@ -56,40 +49,69 @@ func (s *Table) RecordDeath(ctx context.Context, r *record.Record, escape inboxt
 	// AfterCommit cannot fail, because the transaction is the store's own.
 	_ = uow.AfterCommit(ctx, func() { activity.Count(s.db.Work(), r.Key.Consumer, activity.Dead, 1) })
 
-	var always func(context.Context) (bool, error) // nil, so AddAttempt checks no condition
-	return s.AddAttempt(ctx, r.Key, escape(r.LastError.String), r.Attempts, always)
+	death := &Failure{
+		Consumer:  r.Key.Consumer,
+		MessageID: r.Key.MessageID,
+		Attempts:  r.Attempts,
+		tenant:    r.Key.Tenant,
+		cause:     r.LastError.String,
+		delivery:  delivery.FromContext(ctx),
+	}
+	return s.AddAttempts(ctx, []*Failure{death}, escape)
 }
 
-// AddAttempt writes a history entry, unless the delivery in ctx has already written it. A delivery
-// can report one failure several times, for example to Fail and then to Bury.
-//
-// wanted may be nil. Otherwise the entry is written only if wanted returns true.
-func (s *Table) AddAttempt(
+// addAttemptsIf writes the history entries of the failures for which isWanted returns true.
+func (s *Table) addAttemptsIf(
 	ctx context.Context,
-	key inbox.Key,
-	cause string,
-	number int,
-	wanted func(context.Context) (bool, error),
+	failures []*Failure,
+	escape inboxtx.Escape,
+	isWanted func(context.Context, *Failure) (bool, error),
 ) error {
-	f := activity.Failure{
-		Consumer:  key.Consumer,
-		MessageID: key.MessageID,
-		Tenant:    key.Tenant,
-		Error:     cause,
-		Number:    number,
-	}
-	d := delivery.FromContext(ctx)
-	if d != nil && d.LastRecordedFailure.Load() == f {
+	// A delivery can report one failure several times, for example to Fail and then to Bury.
+	failures = slices.DeleteFunc(slices.Clone(failures), func(f *Failure) bool {
+		return f.delivery != nil && f.delivery.LastRecordedFailure.Load() == f.asEntry(escape)
+	})
+	if len(failures) == 0 {
 		return nil
 	}
 
-	added, err := s.history.Record(ctx, f, wanted)
-
-	// The delivery remembers the entry only after the commit, so that a rolled-back entry is written again. If
-	// AfterCommit fails, the delivery merely does not remember the entry.
-	if added && d != nil {
-		_ = uow.AfterCommit(ctx, func() { d.LastRecordedFailure.Store(f) })
+	var wanted []*Failure
+	added, err := s.history.Record(ctx, func(ctx context.Context) (entries []activity.Failure, err error) {
+		for _, f := range failures {
+			ok, err := isWanted(ctx, f)
+			if err != nil {
+				return nil, err
+			}
+			if ok {
+				wanted = append(wanted, f)
+				entries = append(entries, f.asEntry(escape))
+			}
+		}
+		return entries, nil
+	})
+	if !added {
+		return err
 	}
 
-	return err
+	// A delivery remembers its entry only after the commit, so that a rolled-back entry is written again. If
+	// AfterCommit fails, the delivery merely does not remember the entry.
+	_ = uow.AfterCommit(ctx, func() {
+		for _, f := range wanted {
+			if f.delivery != nil {
+				f.delivery.LastRecordedFailure.Store(f.asEntry(escape))
+			}
+		}
+	})
+	return nil
+}
+
+// asEntry returns the history entry of f.
+func (f *Failure) asEntry(escape inboxtx.Escape) activity.Failure {
+	return activity.Failure{
+		Consumer:  f.Consumer,
+		MessageID: f.MessageID,
+		Tenant:    f.tenant,
+		Error:     escape(f.cause),
+		Number:    f.Attempts,
+	}
 }

@@ -15,6 +15,9 @@ import (
 // rejected a character; see [WriteSeparately].
 type Escape = func(string) string
 
+// Unescaped is the [Escape] that changes nothing.
+func Unescaped(text string) string { return text }
+
 // WriteSeparately runs fn in a separate transaction. If the database's encoding cannot represent a character,
 // WriteSeparately runs fn again with an Escape that escapes the text.
 func WriteSeparately(

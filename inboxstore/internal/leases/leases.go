@@ -8,21 +8,28 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/groupcommit"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
-// Table takes and ends the leases of inbox rows. Its methods run in the transaction of ctx.
+// Table takes and ends the leases of inbox rows. The methods in this file run in the transaction of ctx.
 type Table struct {
-	db    *sqlrun.Runner
-	dedup *dedup.Table
+	db          *sqlrun.Runner
+	dedup       *dedup.Table
+	completions *groupcommit.Writer[*completion]
 }
 
 // NewTable returns a [Table] that loads its statements from files.
-func NewTable(files *sqlrun.Loader, dedup *dedup.Table) *Table {
-	db := files.Load("inbox_leases.sql")
-	return &Table{db: db, dedup: dedup}
+func NewTable(files *sqlrun.Loader, dedup *dedup.Table, groups *groupcommit.Database) *Table {
+	s := &Table{db: files.Load("inbox_leases.sql"), dedup: dedup}
+	s.completions = groupcommit.NewWriter(groups, groupcommit.Kind[*completion]{
+		Message:     (*completion).message,
+		Write:       s.completeAll,
+		AllowsScans: true, // the fence disables them where that is necessary
+	})
+	return s
 }
 
 // Take inserts the message's inbox row, and leases it for d under a new token. If the message is not new, the

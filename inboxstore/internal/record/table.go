@@ -192,10 +192,9 @@ func (s *Table) ListQueues(ctx context.Context) ([]string, error) {
 	return inboxtx.QueryNames(ctx, s.db, "list_queues")
 }
 
-// SetMustRun sets must_run in the row with the given ID, if mustRun or the message's failure count requires that. If
-// leaseToken is not empty, the row must have that token.
-func (s *Table) SetMustRun(ctx context.Context, queue, id, leaseToken string, mustRun bool) error {
-	_, err := s.db.Exec(ctx, "set_must_run", queue, id, leaseToken, mustRun)
+// SetMustRun sets must_run in the row with the given ID, if mustRun or the message's failure count requires that.
+func (s *Table) SetMustRun(ctx context.Context, queue, id string, mustRun bool) error {
+	_, err := s.db.Exec(ctx, "set_must_run", queue, id, mustRun)
 	return err
 }
 

@@ -3,14 +3,16 @@ package retries
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/failures"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/groupcommit"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/inboxtx"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/record"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
-	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 )
 
 // Postpone implements storeapi.Failures.Postpone. If a subscriber on another store has delivered the message, that store
@@ -25,56 +27,21 @@ func (s *Transitions) Postpone(
 		return 0, 0, err
 	}
 
-	// claim is the lease under which an inbox subscriber delivers the message. It is nil for a broker's delivery.
-	claim := rowclaim.OfMessage(ctx, p.Key)
+	opts := record.NewOptions(ctx, details)
+	counted := delivery.Failure{Consumer: p.Key.Consumer, MessageID: p.Key.MessageID, Topic: p.Topic, Error: p.Error, Counted: p.Counted}
+	failure := failures.NewFailure(ctx, p.Key, counted, opts)
+
+	claim := failure.Claim
 	if claim != nil && !claim.BelongsTo(s.db.Work()) {
 		return claim.Store.Postpone(ctx, p, backoff, details)
 	}
 
-	opts := record.NewOptions(ctx, details)
-	r := record.New(p, opts)
-
-	err = inboxtx.WriteSeparately(ctx, s.db, func(ctx context.Context, escape inboxtx.Escape) (err error) {
-		attempts, err = s.failures.CountPostponed(ctx, p, opts, escape)
-		if err != nil {
-			return err
-		}
-		if err := s.requireCountable(ctx, opts); err != nil {
-			return err
-		}
-
-		r.SetFailure(p.Error, attempts)
-		wait = backoff(attempts)
-
-		if wait <= 0 { // the failure is counted, but no retry is scheduled
-			// Nothing is stored here, so no write would notice that a different message has this ID.
-			if claim == nil {
-				if err := s.requireIDNotTaken(ctx, r); err != nil {
-					return err
-				}
-			}
-			return s.failures.AddAttemptIfRunning(ctx, p.Key, p.Error, attempts, opts, escape)
-		}
-
-		scheduled, err := s.schedule(ctx, claim, r, wait, escape)
-		if err != nil {
-			return err
-		}
-
-		// AddAttempt adds the error to the message's history, which is done only if a retry was stored and the failure
-		// was counted. Its nil argument sets no further condition.
-		if !scheduled || opts.Uncounted {
-			return nil
-		}
-
-		return s.failures.AddAttempt(ctx, p.Key, escape(r.LastError.String), attempts, nil)
-	})
-	if err != nil {
+	write := &postponement{failure: failure, cause: p.Error, record: record.New(p, opts), backoff: backoff}
+	if err := s.postponements.Write(ctx, claim.ScopeIn(s.db.Work()), write); err != nil {
 		return 0, 0, inboxtx.Wrap("schedule retry", s.refreshIfAlreadyStored(ctx, opts, err))
 	}
-
-	if wait <= 0 {
-		return attempts, wait, nil
+	if write.wait <= 0 {
+		return failure.Attempts, write.wait, nil
 	}
 
 	// The subscriber must leave the row unchanged after the ack or nack.
@@ -83,9 +50,96 @@ func (s *Transitions) Postpone(
 	}
 
 	// Tell this process's subscribers when the retry is due, so that it does not wait for a poll.
-	s.listeners.AfterPostpone(claim, r, wait)
+	s.listeners.AfterPostpone(claim, write.record, write.wait)
 
-	return attempts, wait, nil
+	return failure.Attempts, write.wait, nil
+}
+
+// postponement is the write of one call of Postpone.
+type postponement struct {
+	failure *failures.Failure
+	cause   string
+	record  *record.Record
+	backoff func(attempts int) time.Duration
+	wait    time.Duration // the result of backoff; unless it is positive, the failure is only counted
+}
+
+func (p *postponement) message() groupcommit.Message { return messageOf(p.failure) }
+
+// messageOf returns the message that has failed.
+func messageOf(f *failures.Failure) groupcommit.Message {
+	m := groupcommit.Message{Consumer: f.Consumer, ID: f.MessageID}
+	if f.Claim != nil && !f.Options.CountsInAdvance {
+		m.Seq = f.Claim.Lease.Seq
+	}
+	return m
+}
+
+// postponeAll counts the failures, schedules their retries, and adds their errors to the histories.
+func (s *Transitions) postponeAll(ctx context.Context, writes []*postponement, escape inboxtx.Escape) error {
+	all := make([]*failures.Failure, len(writes))
+	for i, w := range writes {
+		all[i] = w.failure
+	}
+	if err := s.failures.Increment(ctx, all, escape); err != nil {
+		return err
+	}
+
+	var accepted []*postponement
+	var retried, onlyCounted []*failures.Failure
+	for _, w := range writes {
+		w.record.SetFailure(w.cause, w.failure.Attempts)
+		w.wait = w.backoff(w.failure.Attempts)
+
+		if claim := w.failure.Claim; w.wait > 0 && claim != nil && !claim.InRetryQueue {
+			accepted = append(accepted, w)
+			retried = append(retried, w.failure)
+			continue
+		}
+
+		hasRetry, err := s.postponeOne(ctx, w, escape)
+		if err != nil {
+			return err
+		}
+		if hasRetry {
+			retried = append(retried, w.failure)
+		}
+		if w.wait <= 0 {
+			onlyCounted = append(onlyCounted, w.failure)
+		}
+	}
+
+	if err := s.backOffAccepted(ctx, accepted, escape); err != nil {
+		return err
+	}
+
+	retried = slices.DeleteFunc(retried, func(f *failures.Failure) bool { return f.Options.Uncounted })
+	if err := s.failures.AddAttempts(ctx, retried, escape); err != nil {
+		return err
+	}
+	return s.failures.AddAttemptsIfRunning(ctx, onlyCounted, escape)
+}
+
+// postponeOne follows the count of a broker's message, or of a message without a backoff. It reports whether it has
+// stored a retry.
+func (s *Transitions) postponeOne(ctx context.Context, w *postponement, escape inboxtx.Escape) (hasRetry bool, err error) {
+	if err := s.failures.Apply(ctx, []*failures.Failure{w.failure}); err != nil {
+		return false, err
+	}
+	if err := s.requireCountable(ctx, w.failure.Options); err != nil {
+		return false, err
+	}
+
+	switch claim := w.failure.Claim; {
+	case w.wait > 0 && claim != nil:
+		return true, s.reschedule(ctx, claim, w.record, w.wait, escape)
+	case w.wait > 0:
+		return s.insertRetryUnlessRedundant(ctx, w.record, w.wait, escape)
+	case claim == nil: // nothing is stored, so no write would notice that a different message has this ID
+		return false, s.requireIDNotTaken(ctx, w.record)
+	default:
+		return false, nil
+	}
 }
 
 // requireIDNotTaken returns an error if a different retrying or dead message has the ID of r, a failed
@@ -100,21 +154,14 @@ func (s *Transitions) requireIDNotTaken(ctx context.Context, r *record.Record) e
 	return err
 }
 
-// schedule makes a failed message due after wait. claim is nil if the message came directly from a broker.
-// Such a message needs no retry if it has been processed or accepted meanwhile, and schedule then returns false.
-// If a different message has been, it returns [delivery.ErrConflict].
-func (s *Transitions) schedule(
+// insertRetryUnlessRedundant stores the retry of a message that came directly from a broker. The message needs none if
+// it has been processed or accepted meanwhile. If a different message has been, the error is [delivery.ErrConflict].
+func (s *Transitions) insertRetryUnlessRedundant(
 	ctx context.Context,
-	claim *rowclaim.Claim,
 	failed *record.Record,
 	wait time.Duration,
 	escape inboxtx.Escape,
-) (scheduled bool, err error) {
-	if claim != nil {
-		err := s.reschedule(ctx, claim, failed, wait, escape)
-		return err == nil, err
-	}
-
+) (inserted bool, err error) {
 	redundant, _, err := s.isRedundant(ctx, failed)
 	if err != nil {
 		return false, err
@@ -127,76 +174,48 @@ func (s *Transitions) schedule(
 	return err == nil, err
 }
 
-// Fail implements storeapi.Failures.Fail. It counts the failure and adds it to the history, in one transaction.
-func (s *Transitions) Fail(ctx context.Context, f delivery.Failure, details delivery.Details) (attempts int, err error) {
-	opts := record.NewOptions(ctx, details)
-
-	err = inboxtx.WriteSeparately(ctx, s.db, func(ctx context.Context, escape inboxtx.Escape) (err error) {
-		attempts, err = s.failures.Increment(ctx, f, opts, escape)
-		if err != nil {
-			return err
-		}
-		if err := s.requireCountable(ctx, opts); err != nil {
-			return err
-		}
-		if err := s.requireOwnCount(ctx, f, opts); err != nil {
-			return err
-		}
-
-		key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID}
-		return s.failures.AddAttemptIfRunning(ctx, key, f.Error, attempts, opts, escape)
-	}, s.failOptions...)
-	if errors.Is(err, errCountOfOtherMessage) {
-		return firstAttempt, nil
-	}
-	if err != nil {
-		return 0, inboxtx.Wrap("count failure", s.refreshIfAlreadyStored(ctx, opts, err))
-	}
-
-	return attempts, nil
-}
-
-// requireOwnCount returns errCountOfOtherMessage if a different message is in the retry queue under the ID of f.
-func (s *Transitions) requireOwnCount(ctx context.Context, f delivery.Failure, opts record.Options) error {
-	failed := brokerFailure(ctx, f, opts)
-	if failed == nil {
+// backOffAccepted ends the leases of accepted messages, stores their errors and attempt counts, and makes their rows due
+// after their backoffs. It returns [inbox.ErrInFlight] if a lease is lost.
+//
+// It does the work of [failures.Table.Apply] too. An erasure ends the lease, and an accepted message is in no backlog.
+func (s *Transitions) backOffAccepted(ctx context.Context, writes []*postponement, escape inboxtx.Escape) error {
+	if len(writes) == 0 {
 		return nil
 	}
 
-	retry, err := s.records.ReadInQueue(ctx, failed.Queue, f.MessageID)
+	type wireBackoff struct {
+		Seq        int64  `json:"seq"`
+		LeaseToken string `json:"lease_token"`
+		Error      string `json:"error"`
+		Failures   int    `json:"failures"`
+		Delay      int64  `json:"delay"`
+		MustRun    int    `json:"must_run"`
+	}
+
+	list := make([]wireBackoff, len(writes))
+	for i, w := range writes {
+		list[i] = wireBackoff{
+			Seq:        w.failure.Claim.Lease.Seq,
+			LeaseToken: w.failure.Claim.Lease.Receipt,
+			Error:      escape(w.record.LastError.String),
+			Failures:   w.failure.Attempts,
+			Delay:      w.wait.Microseconds(),
+		}
+		if w.failure.Options.FailedInHandler {
+			list[i].MustRun = 1
+		}
+	}
+
+	current, err := sqlrun.All(ctx, s.db, "back_off_claimed", []any{sqlrun.JSON(list)}, sqlrun.Column[int64])
 	if err != nil {
 		return err
 	}
-	if retry != nil && ident.IsSecondPayload(retry.AsCopy(), failed.AsCopy()) {
-		return errCountOfOtherMessage
+	if len(current) < len(writes) {
+		return inbox.ErrInFlight
 	}
+
 	return nil
 }
-
-// brokerFailure returns what Fail knows about the message of f, if it came directly from a broker and has failed.
-// Otherwise, or if the content is unknown, it returns nil.
-func brokerFailure(ctx context.Context, f delivery.Failure, o record.Options) *record.Record {
-	key := inbox.Key{Consumer: f.Consumer, MessageID: f.MessageID, Tenant: o.Tenant, Digest: o.Digest}
-	if o.CountsInAdvance || rowclaim.OfMessage(ctx, key) != nil {
-		return nil
-	}
-	if o.BrokerMessage != nil {
-		return record.New(*o.BrokerMessage, o)
-	}
-	if key.Digest == 0 {
-		return nil
-	}
-
-	r := record.New(delivery.Postponed{Key: key}, o)
-	r.LacksPayload = true
-	return r
-}
-
-// errCountOfOtherMessage rolls back a count under an ID whose retry is a different message, which must not lose an
-// attempt. Fail then returns firstAttempt.
-var errCountOfOtherMessage = errors.New("inboxstore: the failure count belongs to a different message")
-
-const firstAttempt = 1
 
 // requireCountable returns an error if the failed delivery is an unchanged copy of a message that the inbox
 // already stores; see [delivery.Details.BrokerMessage]. That error rolls back the count.

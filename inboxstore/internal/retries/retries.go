@@ -2,14 +2,13 @@ package retries
 
 import (
 	"context"
-	"database/sql"
 	"time"
 
-	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/facts"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/failures"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/groupcommit"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/hookrecord"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/intake"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/leases"
@@ -18,7 +17,6 @@ import (
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
-	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // Transitions changes the states of unprocessed messages; see the package documentation.
@@ -33,9 +31,11 @@ type Transitions struct {
 	intakes   *intake.Rows
 	listeners *wakeup.Listeners
 
+	postponements *groupcommit.Writer[*postponement]
+	counts        *groupcommit.Writer[*failures.Failure] // the writes of Fail
+
 	lockWait          time.Duration
-	failOptions       []uow.Option // of Fail's transaction
-	fenceBuryInboxRow string       // deletes the inbox row, in a dialect whose mark_claimed_dead does not
+	fenceBuryInboxRow string // deletes the inbox row, in a dialect whose mark_claimed_dead does not
 }
 
 // Parts are the components on which the transitions build.
@@ -48,6 +48,7 @@ type Parts struct {
 	Failures  *failures.Table
 	Intakes   *intake.Rows
 	Listeners *wakeup.Listeners
+	Groups    *groupcommit.Database
 
 	LockWait time.Duration // how long a transition waits for the lock of a row
 }
@@ -69,11 +70,8 @@ func New(files *sqlrun.Loader, parts Parts) *Transitions {
 		fenceBuryInboxRow: db.FirstAvailable("delete_inbox_row_of_dead"),
 	}
 
-	// At Serializable, PostgreSQL would abort concurrent failures of different messages because each
-	// reads and writes the history. Fail needs only row locks.
-	if db.Work().Dialect().Name == dialect.Postgres.Name {
-		s.failOptions = []uow.Option{uow.At(sql.LevelReadCommitted)}
-	}
+	s.postponements = groupcommit.NewWriter(parts.Groups, groupcommit.Kind[*postponement]{Message: (*postponement).message, Write: s.postponeAll})
+	s.counts = groupcommit.NewWriter(parts.Groups, groupcommit.Kind[*failures.Failure]{Message: messageOf, Write: s.countAll})
 
 	return s
 }

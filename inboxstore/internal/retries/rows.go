@@ -2,13 +2,11 @@ package retries
 
 import (
 	"context"
-	"time"
 
 	"github.com/watermill-inbox/watermill-inbox/inbox"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/inboxtx"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/record"
-	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	ident "github.com/watermill-inbox/watermill-inbox/internal/delivery/identity"
 	"github.com/watermill-inbox/watermill-inbox/internal/knownid"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
@@ -51,8 +49,7 @@ func (s *Transitions) DeleteRetry(ctx context.Context, r *record.Record) error {
 
 // setMustRun sets must_run in the retry of r, if r or its failure count requires that.
 func (s *Transitions) setMustRun(ctx context.Context, r *record.Record) error {
-	const anyLeaseToken = ""
-	return s.records.SetMustRun(ctx, r.Queue, r.Key.MessageID, anyLeaseToken, r.MustRun)
+	return s.records.SetMustRun(ctx, r.Queue, r.Key.MessageID, r.MustRun)
 }
 
 // replaceContent overwrites the content, tenant and idempotency key of the row of r in the retry queue, because the
@@ -124,20 +121,6 @@ func (s *Transitions) deleteSuperseded(ctx context.Context, r *record.Record) er
 	// discard_dead deletes the row only if it is still dead.
 	_, err = s.records.DeleteDead(ctx, dead.Seq)
 	return err
-}
-
-// postponeAgain ends the lease of a failed delivery, stores its error and attempt count, and makes its row due after
-// wait. Unlike [Transitions.reschedule], it leaves the row's tenant and idempotency key unchanged. It returns
-// [inbox.ErrInFlight] if the lease is lost.
-func (s *Transitions) postponeAgain(
-	ctx context.Context,
-	claim *rowclaim.Claim,
-	failed *record.Record,
-	wait time.Duration,
-	escape inboxtx.Escape,
-) error {
-	return s.execFenced(ctx, "back_off_claimed",
-		claim.Lease.Seq, claim.Lease.Receipt, escape(failed.LastError.String), failed.Attempts, wait.Microseconds())
 }
 
 // deleteIntakeRowsOfDead deletes the intake's inbox row, which [intake.Rows.RestoreInboxRow] has inserted, for each

@@ -90,7 +90,8 @@ func (s *Transitions) enqueue(
 	return s.setMustRun(ctx, r)
 }
 
-// reschedule ends the lease of a failed delivery and makes its row due after wait.
+// reschedule ends the lease of a failed delivery from the retry queue, and makes its row due after wait. The message
+// may have been stored with an estimate of its idempotency key, which reschedule corrects.
 func (s *Transitions) reschedule(
 	ctx context.Context,
 	claim *rowclaim.Claim,
@@ -98,12 +99,6 @@ func (s *Transitions) reschedule(
 	wait time.Duration,
 	escape inboxtx.Escape,
 ) error {
-	// An accepted message got its final idempotency key from Accept. A broker's message may have been stored with an
-	// estimate of that key, which lockWithFailure corrects below.
-	if !claim.InRetryQueue {
-		return s.postponeAgain(ctx, claim, failed, wait, escape)
-	}
-
 	r, err := s.lockWithFailure(ctx, claim, failed)
 	if err != nil {
 		return err

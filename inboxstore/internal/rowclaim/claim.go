@@ -29,6 +29,8 @@ type Claim struct {
 	openFences  int // open transactions that have fenced the row
 	totalFences int // number of times that the row was fenced
 	progress    progress
+	openWrites  int       // running calls of [Claim.Write]
+	writeEnded  time.Time // when the latest one returned
 }
 
 // Store is the store that has a claimed row. A handler can use another store, which then passes these calls on.
@@ -83,6 +85,16 @@ func Accepted(work *uow.UnitOfWork, key inbox.Key) *Claim {
 // application can create several.
 func (c *Claim) BelongsTo(work *uow.UnitOfWork) bool { return c.Store.UnitOfWork() == work }
 
+// ScopeIn returns the scope in which the writes for the claimed row can share transactions of work with others; see
+// groupcommit.Writer.Write. That is the context of the subscription, with whose values the row was claimed. ScopeIn
+// returns nil if c is nil or belongs to another unit of work.
+func (c *Claim) ScopeIn(work *uow.UnitOfWork) context.Context {
+	if c == nil || !c.BelongsTo(work) {
+		return nil
+	}
+	return c.Stored.Subscription
+}
+
 // OfMessage returns the lease under which an inbox subscriber is delivering the message, or nil if the
 // message comes directly from a broker. The subscriber may use a different store than the caller.
 func OfMessage(ctx context.Context, key inbox.Key) *Claim {
@@ -130,6 +142,30 @@ func (c *Claim) EndFence(outcomeStored bool) {
 	if outcomeStored && c.progress == claimNeedsWrite {
 		c.progress = claimNothingToWrite
 	}
+}
+
+// Write calls write, which can lock the row without ending its renewals. A renewal skips a locked row, so the call is
+// noted for [Claim.WasWritingSince].
+func (c *Claim) Write(write func() error) error {
+	c.mu.Lock()
+	c.openWrites++
+	c.mu.Unlock()
+
+	defer func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.openWrites--
+		c.writeEnded = time.Now()
+	}()
+
+	return write()
+}
+
+// WasWritingSince reports whether a call of [Claim.Write] has been running at some time since t.
+func (c *Claim) WasWritingSince(t time.Time) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.openWrites > 0 || !c.writeEnded.Before(t)
 }
 
 // HasNothingToWrite reports whether the subscriber has nothing left to write for this delivery, because its outcome is

@@ -6,6 +6,7 @@ import (
 	"github.com/ThreeDotsLabs/watermill/message"
 
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/facts"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/groupcommit"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/record"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/wakeup"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
@@ -46,6 +47,7 @@ func queuesOf(store Store) *Queues {
 	return NewQueues(files, Parts{
 		Store:     store,
 		Stored:    stored,
+		Groups:    groupcommit.NewDatabase(files),
 		Facts:     facts.NewReader(files, record.NewTable(files)),
 		Listeners: wakeup.NewListeners(files, stored),
 	})

@@ -37,8 +37,6 @@ type heldLease struct {
 	neverFailedErr  error
 
 	mu         sync.Mutex
-	openStarts int       // running calls of startDelivery
-	startEnded time.Time // when the latest call of startDelivery returned
 	leaseUntil time.Time // the lease lasts at least until this time, by the local clock
 
 	// notRenewed tells a handler in leased mode that a renewal has reported the lease as lost. It is guarded by mu, and

@@ -101,14 +101,10 @@ func (c *heldLease) isStoringFailure() bool {
 	return outcome == delivery.Failed && !c.mayHaveExpired()
 }
 
-// wasStartingSince reports whether [heldLease.startDelivery] may have locked the row since t. It returns false if the
-// lease may have expired, because that call can also be waiting for another transaction's lock.
-func (c *heldLease) wasStartingSince(t time.Time) bool {
-	c.mu.Lock()
-	wasStarting := c.openStarts > 0 || !c.startEnded.Before(t)
-	c.mu.Unlock()
-
-	return wasStarting && !c.mayHaveExpired()
+// mayHaveLockedSince reports whether the delivery's start or completion may have locked the row since t. It returns
+// false if the lease may have expired, because such a write can also be waiting for another transaction's lock.
+func (c *heldLease) mayHaveLockedSince(t time.Time) bool {
+	return c.WasWritingSince(t) && !c.mayHaveExpired()
 }
 
 // ignoreObsoleteLeases returns err, an error of the queue, without the lost leases whose messages need no lease

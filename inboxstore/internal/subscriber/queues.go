@@ -7,6 +7,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/dedup"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/facts"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/failures"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/groupcommit"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/intake"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/ordering"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/retries"
@@ -31,6 +32,7 @@ type Queues struct {
 	retries   *retries.Transitions
 	ordering  *ordering.Keeper
 
+	starts   *groupcommit.Writer[*start]
 	expiries *expiryCounts
 	pollers  pollers
 
@@ -55,12 +57,13 @@ type Parts struct {
 	Listeners *wakeup.Listeners
 	Retries   *retries.Transitions
 	Ordering  *ordering.Keeper
+	Groups    *groupcommit.Database
 }
 
 // NewQueues returns [Queues] that load their statements from files.
 func NewQueues(files *sqlrun.Loader, parts Parts) *Queues {
 	db := files.Load("inbox_subscriber.sql")
-	return &Queues{
+	s := &Queues{
 		db:         db,
 		store:      parts.Store,
 		stored:     parts.Stored,
@@ -74,6 +77,9 @@ func NewQueues(files *sqlrun.Loader, parts Parts) *Queues {
 		expiries:   newExpiries(db),
 		beforePoll: db.FirstAvailable("use_indexes_to_poll"),
 	}
+
+	s.starts = groupcommit.NewWriter(parts.Groups, groupcommit.Kind[*start]{Message: (*start).message, Write: s.startAll})
+	return s
 }
 
 // sharedSource has the methods of a [queue.Source] that a consumer's two queues share. Each queue adds its own Complete.

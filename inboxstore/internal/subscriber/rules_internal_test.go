@@ -118,7 +118,18 @@ func trackedBy(source queue.Source, lease *heldLease) *trackedQueue {
 }
 
 func TestA15_SkippedRenewalIsALossUnlessTheDeliveryHasLockedItsRow(t *testing.T) {
-	starting := func(c *heldLease) { c.openStarts++ }
+	started := func(c *heldLease) { _ = c.Write(func() error { return nil }) }
+	starting := func(c *heldLease) {
+		begun := make(chan struct{})
+		untilTestEnds := func() error {
+			close(begun)
+			<-t.Context().Done()
+			return nil
+		}
+
+		go func() { _ = c.Write(untilTestEnds) }()
+		<-begun
+	}
 
 	for name, test := range map[string]struct {
 		duringRenewal     func(*heldLease)
@@ -131,7 +142,7 @@ func TestA15_SkippedRenewalIsALossUnlessTheDeliveryHasLockedItsRow(t *testing.T)
 			c.EndFence(false)
 		}},
 		"it is starting":                   {duringRenewal: starting, isCurrent: true},
-		"it has started":                   {duringRenewal: func(c *heldLease) { c.startEnded = time.Now() }, isCurrent: true},
+		"it has started":                   {duringRenewal: started, isCurrent: true},
 		"it is starting beyond its expiry": {duringRenewal: starting, isLost: true},
 	} {
 		t.Run(name, func(t *testing.T) {

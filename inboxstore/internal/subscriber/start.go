@@ -2,7 +2,6 @@ package subscriber
 
 import (
 	"context"
-	"database/sql"
 	"errors"
 	"fmt"
 	"slices"
@@ -10,9 +9,13 @@ import (
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
 	"github.com/watermill-inbox/watermill-inbox/inbox"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/groupcommit"
 	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/inboxtx"
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/rowclaim"
 	"github.com/watermill-inbox/watermill-inbox/internal/delivery"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/rowformat"
+	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
 	"github.com/watermill-inbox/watermill-inbox/uow"
 )
@@ -167,21 +170,13 @@ func (c *heldLease) Start(ctx context.Context) (inbox.Outcome, error) {
 	return inbox.InFlight, findErr
 }
 
-// startDelivery records the start of the delivery in its row, and reports whether the lease is still current. That write
-// locks the row, so it is noted for [heldLease.wasStartingSince].
+// startDelivery records the start of the delivery in its row, and reports whether the lease is still current.
 func (c *heldLease) startDelivery(ctx context.Context) (current bool, err error) {
-	c.mu.Lock()
-	c.openStarts++
-	c.mu.Unlock()
-
-	defer func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		c.openStarts--
-		c.startEnded = time.Now()
-	}()
-
-	return c.queues.startDelivery(ctx, c)
+	err = c.Write(func() (err error) {
+		current, err = c.queues.startDelivery(ctx, c)
+		return err
+	})
+	return current, err
 }
 
 // find returns the findings of the claimed message. It reads in a separate transaction.
@@ -225,16 +220,39 @@ func (s *Queues) isUnavailable(err error) bool {
 // recordStart marks the lease as started, so that Cancel and Reschedule can no longer end it. It returns false
 // if claim has lost its lease.
 func (s *Queues) recordStart(ctx context.Context, claim *heldLease) (current bool, err error) {
-	// The statement mark_started removes the suffix from the lease owner of the row in inbox_stored. It returns a row
-	// only if the lease token (Receipt) is still current.
-	err = s.db.InNewTx(ctx, func(ctx context.Context) (err error) {
-		args := []any{claim.Lease.Seq, claim.Lease.Receipt, rowformat.ClaimedSuffix}
-		var unusedSeq int64
-		current, err = s.db.Row(ctx, "mark_started", args, &unusedSeq)
-		return err
-	}, uow.At(sql.LevelReadCommitted))
-	if err != nil {
+	write := &start{claim: &claim.Claim}
+	if err := s.starts.Write(ctx, claim.Stored.Subscription, write); err != nil {
 		return false, inboxtx.Wrap("start a delivery", err)
 	}
-	return current, nil
+	return write.isCurrent, nil
+}
+
+// start is the write that records the start of a delivery.
+type start struct {
+	claim     *rowclaim.Claim
+	isCurrent bool // the result: the claim still has its lease
+}
+
+func (w *start) message() groupcommit.Message {
+	return groupcommit.Message{Consumer: w.claim.Key.Consumer, ID: w.claim.Key.MessageID, Seq: w.claim.Lease.Seq}
+}
+
+// startAll records starts in the transaction of ctx, by removing the suffix from the rows' lease owners.
+func (s *Queues) startAll(ctx context.Context, writes []*start, _ inboxtx.Escape) error {
+	leases := make([]storage.Lease, len(writes))
+	for i, w := range writes {
+		leases[i] = w.claim.Lease
+	}
+
+	args := []any{inboxtx.LeaseList(leases), rowformat.ClaimedSuffix}
+	current, err := sqlrun.All(ctx, s.db, "mark_started", args, sqlrun.Column[int64])
+	if err != nil {
+		return err
+	}
+
+	slices.Sort(current)
+	for _, w := range writes {
+		_, w.isCurrent = slices.BinarySearch(current, w.claim.Lease.Seq)
+	}
+	return nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/watermill-inbox/watermill-inbox/inboxstore/internal/groupcommit"
 	"github.com/watermill-inbox/watermill-inbox/internal/storage/sqlrun"
 	"github.com/watermill-inbox/watermill-inbox/testdb"
 )
@@ -18,7 +19,8 @@ func TestStartsAreLimitedUntilTheFirstAnswer(t *testing.T) {
 	for fenced, want := range map[bool]int{true: maxInitialStarts, false: workers} {
 		synctest.Test(t, func(t *testing.T) {
 			db := testdb.New(t)
-			queues := NewQueues(sqlrun.NewLoader(db.Work), Parts{})
+			files := sqlrun.NewLoader(db.Work)
+			queues := NewQueues(files, Parts{Groups: groupcommit.NewDatabase(files)})
 			d := &deliverer{
 				subscriptionCtx: context.Background(),
 				startSlots:      make(chan struct{}, maxInitialStarts),

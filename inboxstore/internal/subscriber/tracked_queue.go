@@ -187,7 +187,7 @@ func (s *trackedQueue) Renew(ctx context.Context, leases []queue.Lease, lease ti
 			return true
 		}
 		fences, renew := c.RenewalState()
-		return renew && fences == fencesBefore[l] && !c.wasStartingSince(began) && !c.isStoringFailure()
+		return renew && fences == fencesBefore[l] && !c.mayHaveLockedSince(began) && !c.isStoringFailure()
 	})
 
 	err = s.ignoreObsoleteLeases(ctx, err)

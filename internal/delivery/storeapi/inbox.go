@@ -53,6 +53,14 @@ type Leases interface {
 	// depend on the message.
 	CompleteLease(ctx context.Context, key inbox.Key, lease delivery.Lease) error
 
+	// IsDelivering reports whether key belongs to an accepted message that a subscriber of this store is delivering.
+	IsDelivering(key inbox.Key) bool
+
+	// CompleteAccepted marks such a message as processed, in a separate transaction that it can share with other
+	// messages. The outcome is [inbox.Fresh] if it has. Otherwise the subscriber has lost its lease, and
+	// [inbox.Duplicate] means that the message is already processed.
+	CompleteAccepted(ctx context.Context, key inbox.Key) (inbox.Outcome, error)
+
 	// ReleaseLease ends the lease on an unprocessed message, in the unit of work of ctx, so that the next delivery can
 	// run immediately. It returns [inbox.ErrLeaseLost] if the caller no longer holds the lease.
 	ReleaseLease(ctx context.Context, key inbox.Key, lease delivery.Lease) error

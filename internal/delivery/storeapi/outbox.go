@@ -44,10 +44,17 @@ type OutboxProtocol interface {
 	// Collect is for handlers that run outside a transaction. It returns a context in which the store's publisher
 	// buffers messages in memory instead of inserting them. Cancel and Reschedule apply to the buffered messages if they
 	// are called with that context. Messages that are published in a unit of work on this database are not buffered.
-	//
-	// stage stops the buffering and inserts the buffered messages, in publish order, in the unit of work of its context.
-	// If that transaction is rolled back, stage can be called again with a new one.
-	Collect(ctx context.Context) (collecting context.Context, stage func(ctx context.Context) error)
+	Collect(ctx context.Context) (collecting context.Context, buffer Collected)
+}
+
+// Collected is the buffer of a call of Collect. Each of its methods stops the buffering.
+type Collected interface {
+	// Insert inserts the messages, in publish order, in the unit of work of ctx. If that transaction is rolled back,
+	// Insert can be called again with a new one.
+	Insert(ctx context.Context) error
+
+	// Close reports whether Insert has anything to write.
+	Close() (hasEntries bool)
 }
 
 // OutboxHandle is embedded by an outbox store.

@@ -70,13 +70,14 @@ func New(work *uow.UnitOfWork, store Store, cfg Config) message.HandlerMiddlewar
 
 	protocol := storeapi.InboxOf(store)
 	l := &stage{
-		work:     work,
-		tx:       single.NewBookkeeping(work, cfg.UnitOfWork),
-		reporter: txlimit.Limit{Logger: cfg.UnitOfWork.Logger},
-		store:    store,
-		leases:   protocol,
-		cfg:      cfg,
-		metrics:  single.WithActivity(protocol.UnitOfWork(), telemetry.NewInbox(cfg.Inbox.MeterProvider)),
+		work:           work,
+		tx:             single.NewBookkeeping(work, cfg.UnitOfWork),
+		reporter:       txlimit.Limit{Logger: cfg.UnitOfWork.Logger},
+		store:          store,
+		storeIsWrapped: protocol.Unwrapped() != any(store),
+		leases:         protocol,
+		cfg:            cfg,
+		metrics:        single.WithActivity(protocol.UnitOfWork(), telemetry.NewInbox(cfg.Inbox.MeterProvider)),
 	}
 
 	return func(next message.HandlerFunc) message.HandlerFunc {
@@ -98,6 +99,8 @@ type stage struct {
 	leases   storeapi.Leases
 	cfg      Config
 	metrics  *telemetry.Inbox
+
+	storeIsWrapped bool // the application's wrapper must see the calls of TryBegin and Complete
 }
 
 // handle takes the lease on the message, and runs the handler unless the message is a duplicate or already leased.
@@ -192,10 +195,10 @@ func (h *leasedRun) run(msg *message.Message, next message.HandlerFunc) (produce
 
 	// With an outbox, the messages that the handler publishes are buffered until its success is recorded.
 	handlerCtx := leaseCtx
-	insertPublished := func(context.Context) error { return nil }
+	var published storeapi.Collected = nothingCollected{}
 	errorReplies := &delivery.ErrorReplies{}
 	if h.cfg.Outbox != nil {
-		handlerCtx, insertPublished = storeapi.OutboxOf(h.cfg.Outbox).Collect(leaseCtx)
+		handlerCtx, published = storeapi.OutboxOf(h.cfg.Outbox).Collect(leaseCtx)
 		handlerCtx, errorReplies = delivery.WithErrorReplies(handlerCtx)
 	}
 
@@ -298,7 +301,7 @@ func (h *leasedRun) run(msg *message.Message, next message.HandlerFunc) (produce
 			return errorReplies.InsertInto(ctx, h.cfg.Outbox)
 		}
 
-		if err := insertPublished(ctx); err != nil {
+		if err := published.Insert(ctx); err != nil {
 			return err
 		}
 		if err := runCompletions(ctx, h.work, handling.Completions()); err != nil {
@@ -312,7 +315,11 @@ func (h *leasedRun) run(msg *message.Message, next message.HandlerFunc) (produce
 		return h.cfg.Outbox.Stage(output.WithoutDelay(ctx), topic, produced...)
 	}
 
-	if err := h.complete(msg, insertOutgoing); err != nil {
+	// A goroutine of the handler that publishes or calls OnComplete after this decision must get an error.
+	handling.End()
+	hasPublished := published.Close()
+	hasOutput := hasPublished || handling.HasWrites() || errorReplies.Any() || insertsProduced
+	if err := h.complete(msg, insertOutgoing, hasOutput); err != nil {
 		return nil, err
 	}
 
@@ -326,6 +333,13 @@ func (h *leasedRun) run(msg *message.Message, next message.HandlerFunc) (produce
 	}
 	return produced, nil
 }
+
+// nothingCollected stands in for the published messages of a handler without an outbox.
+type nothingCollected struct{}
+
+func (nothingCollected) Insert(context.Context) error { return nil }
+
+func (nothingCollected) Close() (hasEntries bool) { return false }
 
 // reportLostLease counts and logs a lease that was lost after the handler started. The handler's external
 // effects may happen twice.
@@ -359,7 +373,7 @@ type leasedRun struct {
 	lostInOutage  atomic.Bool      // the lease was lost because the database was unavailable
 
 	// These fields describe what has happened since the handler returned nil.
-	transactions      int  // the transactions that have tried to commit the success
+	mayHaveCommitted  bool // a transaction has tried to commit the success
 	isRehearsed       bool // a rehearsal has interrupted that commit, as a crash would
 	successIsStored   bool // see storeSuccess
 	leaseIsHandedOver bool // the attempts stage releases the lease when it marks the message as dead

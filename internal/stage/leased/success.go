@@ -19,6 +19,7 @@ import (
 	"github.com/watermill-inbox/watermill-inbox/internal/stage/single"
 	"github.com/watermill-inbox/watermill-inbox/internal/testhook"
 	"github.com/watermill-inbox/watermill-inbox/internal/timeutil"
+	"github.com/watermill-inbox/watermill-inbox/uow"
 )
 
 // This file has the steps after a leased handler has returned nil. No rollback undoes its remote call, so they never run
@@ -26,13 +27,16 @@ import (
 // not commit, they store the success, so that nothing compensates or cancels the message.
 
 // complete commits the completion, which calls insertOutgoing, and retries it as configured. If it gives up, it returns
-// the error of the run.
-func (h *leasedRun) complete(msg *message.Message, insertOutgoing func(context.Context) error) error {
+// the error of the run. hasOutput is false if insertOutgoing has nothing to write.
+func (h *leasedRun) complete(msg *message.Message, insertOutgoing func(context.Context) error, hasOutput bool) error {
 	ctx := msg.Context()
 
-	ignoreLoss := func(error) {} // the transaction detects a lost lease
-	stopRenewing := h.startRenewing(txmark.Remove(context.WithoutCancel(ctx)), ignoreLoss)
-	defer stopRenewing()
+	// The inbox subscriber renews the lease of an accepted message.
+	if h.key.Claim == nil {
+		ignoreLoss := func(error) {} // the transaction detects a lost lease
+		stopRenewing := h.startRenewing(txmark.Remove(context.WithoutCancel(ctx)), ignoreLoss)
+		defer stopRenewing()
+	}
 
 	// What a rolled-back transaction has sent would make the next one conflict with itself.
 	forgetSent := func() {}
@@ -44,9 +48,14 @@ func (h *leasedRun) complete(msg *message.Message, insertOutgoing func(context.C
 		return insertOutgoing(ctx)
 	}
 
+	commit := func() error { return h.commitWithOutput(msg, insertAfresh) }
+	if !hasOutput && h.isOnlyBookkeeping(msg) {
+		commit = func() error { return h.tx.Repeat(msg, h.completeAccepted) }
+	}
+
 	delays := h.cfg.Retry.NewBackoff()
 	for failures := 0; ; {
-		err := h.tryCompletion(msg, insertAfresh)
+		err := tryCompletion(msg, commit)
 		if err == nil || h.isRehearsed || isHeldByTarget(err) {
 			return err
 		}
@@ -172,22 +181,55 @@ func (h *leasedRun) storeSuccess(ctx context.Context) {
 	h.successIsStored = failure.RetryLookup(h.untilShutdown, h.cfg.UnitOfWork.Closing, alreadyLogged, store) == nil
 }
 
-// tryCompletion marks the message as processed and calls insertOutgoing, in one transaction. It repeats that after a
-// conflict, and while the database is unavailable. If an earlier transaction has committed but its response was lost,
-// tryCompletion finds the message already processed and returns nil.
-func (h *leasedRun) tryCompletion(msg *message.Message, insertOutgoing func(context.Context) error) error {
+// tryCompletion calls commit while msg has the context of one try.
+func tryCompletion(msg *message.Message, commit func() error) error {
 	defer msg.SetContext(msg.Context())
 
 	ctx, cancel := completionContext(msg)
 	defer cancel()
 	msg.SetContext(ctx)
 
+	return commit()
+}
+
+// isOnlyBookkeeping reports whether a completion without output needs nothing but a write of the store, which can then
+// share its transaction with other messages.
+func (h *leasedRun) isOnlyBookkeeping(msg *message.Message) bool {
+	d := delivery.FromContext(msg.Context())
+	runsOtherCode := h.storeIsWrapped || d.Rehearsal() != nil || d.Effects().HasCommitFuncs()
+	return !runsOtherCode && h.leases.IsDelivering(h.key)
+}
+
+// completeAccepted marks an accepted message as processed, in a transaction of the store. It also returns nil if an
+// earlier call has committed, and only its response was lost.
+func (h *leasedRun) completeAccepted(ctx context.Context) error {
+	outcome, err := h.leases.CompleteAccepted(ctx, h.key)
+	if op, ok := errors.AsType[*uow.OpError](err); ok && op.Op == "commit" {
+		h.mayHaveCommitted = true
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", inbox.ErrStore, err)
+	}
+
+	isOwnCommit := outcome == inbox.Duplicate && h.mayHaveCommitted
+	if outcome != inbox.Fresh && !isOwnCommit {
+		return inbox.ErrLeaseLost
+	}
+	return nil
+}
+
+// commitWithOutput marks the message as processed and calls insertOutgoing, in one transaction. It repeats that after a
+// conflict, and while the database is unavailable. If an earlier transaction has committed but its response was lost,
+// commitWithOutput finds the message already processed and returns nil.
+func (h *leasedRun) commitWithOutput(msg *message.Message, insertOutgoing func(context.Context) error) error {
 	_, err := h.tx.Run(msg, nil, func(msg *message.Message) ([]*message.Message, error) {
 		ctx := msg.Context()
-		h.transactions++
+		followsTransaction := h.mayHaveCommitted
+		h.mayHaveCommitted = true
 
 		err := h.markProcessed(ctx)
-		if errors.Is(err, inbox.ErrLeaseLost) && h.transactions > 1 {
+		if errors.Is(err, inbox.ErrLeaseLost) && followsTransaction {
 			// An earlier transaction may have committed and lost only the response. That commit has ended the lease, so
 			// this one finds it lost. TryBegin serves as the lookup: Duplicate means that the message is processed. Any
 			// other result returns the error below, which rolls back whatever TryBegin has inserted.

@@ -140,13 +140,28 @@ func (u *Transactions) Run(msg *message.Message, queued Queued, next message.Han
 	}
 
 	r := &txRunner{Transactions: u, ctx: ctx, msg: msg, queued: queued, next: next}
-	r.asDelivered = delivery.Capture(msg)
+	return r.run()
+}
+
+// Repeat is like [Transactions.Run] for a write of the store that has its own transaction. It repeats write after a
+// conflict, and while the database is unavailable.
+func (u *Transactions) Repeat(msg *message.Message, write func(context.Context) error) error {
+	next := func(msg *message.Message) ([]*message.Message, error) { return nil, write(msg.Context()) }
+
+	r := &txRunner{Transactions: u, ctx: msg.Context(), msg: msg, next: next, nextHasOwnTx: true}
+	_, err := r.run()
+	return err
+}
+
+// run calls r.next until it has committed, or has failed for another reason than a conflict or an outage.
+func (r *txRunner) run() ([]*message.Message, error) {
+	r.asDelivered = delivery.Capture(r.msg)
 
 	succeeded := false
 	defer func() {
 		r.timeout.Stop()
 		if !succeeded {
-			r.asDelivered.Restore(msg) // retries and dead-lettering need the original message
+			r.asDelivered.Restore(r.msg) // retries and dead-lettering need the original message
 		}
 	}()
 
@@ -177,6 +192,8 @@ type txRunner struct {
 	queued      Queued // nil unless the message has waited in a queue
 	next        message.HandlerFunc
 	asDelivered delivery.Snapshot
+
+	nextHasOwnTx bool // see [Transactions.Repeat]
 
 	// These fields describe the latest call of runWithConflictRetries.
 	beganAt      time.Time
@@ -215,7 +232,12 @@ func (r *txRunner) runWithConflictRetries() error {
 	conflicts := 0
 	lockTimeouts := 0
 	for {
-		err := r.work.Do(beginCtx, r.runInTx, options...)
+		var err error
+		if r.nextHasOwnTx {
+			err = r.runInTx(beginCtx)
+		} else {
+			err = r.work.Do(beginCtx, r.runInTx, options...)
+		}
 		if err == nil {
 			return nil
 		}

@@ -60,35 +60,29 @@ func NewHistory(work *uow.UnitOfWork, box storage.Box) *History {
 
 // Failure is a failed attempt of an inbox message.
 type Failure struct {
-	Consumer, MessageID, Tenant, Error string
-	Number                             int // the attempt's number
+	Consumer  string `json:"consumer"`
+	MessageID string `json:"id"`
+	Tenant    string `json:"tenant"`
+	Error     string `json:"error"`
+	Number    int    `json:"number"` // the attempt's number
 }
 
-// Record adds f in the transaction of ctx, and reports whether it did. If wanted is not nil, it runs first,
-// in the same savepoint, and f is added only if it returns true.
+// Record adds the failures that list returns, in the transaction of ctx, and reports whether it did. They must belong
+// to different messages. list runs in the same savepoint as the write.
 //
 // Record returns only the errors that [History.tryInSavepoint] does not hide.
-func (h *History) Record(
-	ctx context.Context,
-	f Failure,
-	wanted func(context.Context) (bool, error),
-) (added bool, err error) {
-	isWanted := true
-	succeeded, err := h.tryInSavepoint(ctx, func(ctx context.Context) (err error) {
-		if wanted != nil {
-			isWanted, err = wanted(ctx)
-			if err != nil {
-				return err
-			}
-			if !isWanted {
-				return nil
-			}
+func (h *History) Record(ctx context.Context, list func(context.Context) ([]Failure, error)) (added bool, err error) {
+	return h.tryInSavepoint(ctx, func(ctx context.Context) error {
+		failures, err := list(ctx)
+		if err != nil {
+			return err
+		}
+		if len(failures) == 0 {
+			return nil
 		}
 
-		return h.insertAndTrim(ctx, "insert_inbox_attempt", f.Consumer, f.MessageID, f.Number, f.Tenant, f.Error)
+		return h.insertAndTrim(ctx, "insert_inbox_attempts", sqlrun.JSON(failures))
 	})
-
-	return succeeded && isWanted, err
 }
 
 // RecordRejections adds an entry for each of the outbox rows seqs. The statement copies the error from the row, so

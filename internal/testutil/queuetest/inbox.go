@@ -121,6 +121,6 @@ type inboxProtocol struct{ *sqlqueue.Queue }
 
 func (inboxProtocol) ExamineKeys([]string) {}
 
-func (inboxProtocol) Collect(context.Context) (context.Context, func(context.Context) error) {
+func (inboxProtocol) Collect(context.Context) (context.Context, storeapi.Collected) {
 	panic("an inbox queue has no publisher")
 }

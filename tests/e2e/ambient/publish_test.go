@@ -102,9 +102,9 @@ var publishings = []publishing{
 		})
 	}},
 	{name: "ended leased handler", dryRun: "a", ambient: "failed", run: func(ctx context.Context, p *publishers) error {
-		collecting, stage := storeapi.OutboxOf(p.outbox).Collect(context.Background())
+		collecting, collected := storeapi.OutboxOf(p.outbox).Collect(context.Background())
 		p.site = nextLine()
-		return errors.Join(stage(ctx), p.auto.Publish("events", event(collecting, "a")))
+		return errors.Join(collected.Insert(ctx), p.auto.Publish("events", event(collecting, "a")))
 	}},
 	{name: "another unit of work", dryRun: "a", ambient: "failed", run: func(_ context.Context, p *publishers) error {
 		return p.otherWork.Do(context.Background(), func(ctx context.Context) error {

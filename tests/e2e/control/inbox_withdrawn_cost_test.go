@@ -18,7 +18,7 @@ var withdrawalStatements = []struct {
 	file, name string
 	args       []any
 }{
-	{"inbox_subscriber.sql", "mark_started", []any{1, "r", " (claimed)"}},
+	{"inbox_subscriber.sql", "mark_started", []any{`[{"seq": 1, "lease_token": "r"}]`, " (claimed)"}},
 	{"inbox_cancel.sql", "release_unstarted_claim", []any{1, " (claimed)"}},
 	{"inbox_cancel.sql", "cancel_stored_row", []any{1, "billing", 1}},
 	{"inbox_erase.sql", "erase_stored_row", []any{1, nil}},

@@ -145,7 +145,7 @@ func TestF3_OutboxBufferedMessages(t *testing.T) {
 		o.published(outboxEnvelope("published"))
 		o.add(outboxEnvelope("stored"))
 
-		ctx, stage := storeapi.OutboxOf(o).Collect(t.Context())
+		ctx, collected := storeapi.OutboxOf(o).Collect(t.Context())
 		for _, id := range []string{"canceled", "later", "kept", "published", "stored"} {
 			require.NoError(t, o.Publisher().Publish("orders", message.NewMessageWithContext(ctx, id, []byte("payload"))))
 		}
@@ -163,17 +163,17 @@ func TestF3_OutboxBufferedMessages(t *testing.T) {
 			return errOutboxRollback
 		}), errOutboxRollback)
 
-		require.NoError(t, s.work.Do(ctx, stage))
+		require.NoError(t, s.work.Do(ctx, collected.Insert))
 		o.claim("kept")
 		require.Equal(t, inbox.StateCanceled, o.find("canceled")[0].State)
 		require.WithinDuration(t, later, o.find("later")[0].At, 0)
 
-		ctx, stage = storeapi.OutboxOf(o).Collect(t.Context())
+		ctx, collected = storeapi.OutboxOf(o).Collect(t.Context())
 		require.NoError(t, o.Publisher().Publish("orders", message.NewMessageWithContext(ctx, "raced", []byte("payload"))))
 		require.Equal(t, outboxCanceled, o.cancel(ctx, "raced"))
 
 		o.published(outboxEnvelope("raced"))
-		require.ErrorContains(t, s.work.Do(ctx, stage), "its state is already published")
+		require.ErrorContains(t, s.work.Do(ctx, collected.Insert), "its state is already published")
 	})
 }
 

@@ -59,6 +59,12 @@ var otherOperations = []operation{
 		f.statement(ctx, "inbox_subscriber.sql count_expired_leases", "[-1, -2]")
 		f.statement(ctx, "inbox_subscriber.sql back_off_expired_leases", fmt.Sprintf(`[{"seq": %d, "lease_token": "none", "delay": 1, "error": "expired"}]`, f.lastSeq("inbox_stored")))
 	}},
+	{"group of writes", func(ctx context.Context, f *fixture) {
+		seq := f.lastSeq("inbox_stored")
+		f.statement(ctx, "inbox_groupcommit.sql limit_group_lock_wait")
+		f.statement(ctx, "inbox_groupcommit.sql lock_group_rows", fmt.Sprintf(`[{"consumer": %q, "id": %q, "seq": %d}]`, subject.consumer, f.id(), seq))
+		f.statement(ctx, "inbox_failures.sql set_must_run_of_leased", fmt.Sprintf(`[{"seq": %d, "lease_token": "none"}]`, seq))
+	}},
 	{"recurring message", func(ctx context.Context, f *fixture) {
 		name := f.id()
 		now := time.Now().UnixMicro()

@@ -3,6 +3,7 @@
 package postgres_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -36,7 +37,7 @@ func TestF3_StartAndPurgeCostDoesNotGrowWithTheTable(t *testing.T) {
 			file, name string
 			args       []any
 		}{
-			{"inbox_subscriber.sql", "mark_started", []any{rows + 1, "r", " (claimed)"}},
+			{"inbox_subscriber.sql", "mark_started", []any{fmt.Sprintf(`[{"seq": %d, "lease_token": "r"}]`, rows+1), " (claimed)"}},
 			{"inbox_cancel.sql", "release_unstarted_claim", []any{rows + 1, " (claimed)"}},
 			{"inbox_retention.sql", "lock_expired_stored", []any{time.Now().Add(-time.Hour).UnixMicro(), chunk, 0, 0, "canceled"}},
 			{"inbox_retention.sql", "strip_stored_rows", []any{"[1, 3]"}},

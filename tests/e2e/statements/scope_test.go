@@ -168,7 +168,7 @@ func scopeCases(rows []row) []scopeCase {
 
 	// Only the first lease is current. The row of the second has the token of the first.
 	leases := func(queue string) string {
-		const lease = `{"seq":%[1]d,"seqs":[%[1]d],"lease_token":%q,"delay":0,"error":"failed","allowed":9,"held":false}`
+		const lease = `{"seq":%[1]d,"seqs":[%[1]d],"lease_token":%q,"delay":0,"error":"failed","failures":1,"must_run":0,"allowed":9,"held":false}`
 		current := fmt.Sprintf(lease, seq(queue, "running"), "token")
 		stale := fmt.Sprintf(lease, seq(queue, "twin"), "stale")
 		return "[" + current + "," + stale + "]"
@@ -266,7 +266,7 @@ func scopeCases(rows []row) []scopeCase {
 		},
 		{
 			statements:  []string{"inbox_subscriber.mark_started"},
-			args:        args{"seq": running, "token": "token", "ownerSuffix": "er"},
+			args:        args{"leases": leases("c"), "ownerSuffix": "er"},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},
@@ -321,12 +321,13 @@ func scopeCases(rows []row) []scopeCase {
 		},
 		{
 			statements:  []string{"inbox_record.set_must_run"},
-			args:        args{"queue": "c", "id": "running", "token": "token", "known": true},
+			args:        args{"queue": "c", "id": "running", "known": true},
 			wantChanges: "~stored:running",
 		},
 		{
-			statements: []string{"inbox_record.set_must_run"},
-			args:       args{"queue": "c", "id": "running", "token": "stale", "known": true},
+			statements:  []string{"inbox_failures.set_must_run_of_leased"},
+			args:        args{"leases": leases("c")},
+			wantChanges: "~stored:running",
 		},
 		{
 			statements:  []string{"inbox_record.set_stored_identity"},
@@ -347,17 +348,17 @@ func scopeCases(rows []row) []scopeCase {
 			wantChanges: "~stored:running",
 		},
 		{
-			statements: []string{"inbox_failures.read_failing_duration", "inbox_failures.read_failure_count", "inbox_dedup.read_inbox_state"},
+			statements: []string{"inbox_failures.read_failure_count", "inbox_dedup.read_inbox_state"},
 			args:       args{"consumer": "c", "id": "running"},
 			wantRows:   1,
 		},
 		{
-			statements: []string{"inbox_failures.read_failing_duration", "inbox_failures.read_failure_count", "inbox_dedup.read_inbox_state"},
+			statements: []string{"inbox_failures.read_failure_count", "inbox_dedup.read_inbox_state"},
 			args:       args{"consumer": "c", "id": "foreign"},
 		},
 		{
-			statements:  []string{"inbox_failures.increment_failure_count"},
-			args:        args{"consumer": "c", "id": "running", "topic": "x", "error": "failed", "increment": 1, "inHandler": true},
+			statements:  []string{"inbox_failures.increment_failure_counts"},
+			args:        args{"consumer": "c", "failures": `[{"id": "running", "topic": "x", "error": "failed", "must_run": 1}]`, "increment": 1},
 			wantRows:    1,
 			wantChanges: "~failures:running",
 		},
@@ -408,7 +409,7 @@ func scopeCases(rows []row) []scopeCase {
 		},
 		{
 			statements:  []string{"inbox_retries.back_off_claimed"},
-			args:        args{"seq": running, "token": "token", "error": "failed", "failures": 1, "delay": 1},
+			args:        args{"leases": leases("c")},
 			wantRows:    1,
 			wantChanges: "~stored:running",
 		},

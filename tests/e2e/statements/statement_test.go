@@ -26,7 +26,8 @@ var signatures = map[string]signature{
 
 	"inbox_record.upsert_dead_row": {params: "consumer id topic payload metadata error failures tenant key " +
 		"digest orderingKey contentType source occurredAt"},
-	"inbox_failures.increment_failure_count":     {params: "consumer id topic error increment inHandler", columns: 1},
+	"inbox_failures.increment_failure_counts":    {params: "consumer failures increment", columns: 3},
+	"inbox_failures.set_must_run_of_leased":      {params: "leases"},
 	"inbox_failures.read_failure_count":          {params: "consumer id", columns: 1},
 	"inbox_failures.delete_failure_count":        {params: "consumer id"},
 	"inbox_failures.decrement_failure_count":     {params: "consumer id"},
@@ -37,7 +38,7 @@ var signatures = map[string]signature{
 	"inbox_retries.delete_inbox_row_of_dead": {params: "seq token error failures", columns: 1},
 	"inbox_dedup.mark_inbox_rows_processed":  {params: "leases", columns: 1},
 	"inbox_dedup.mark_processed_one":         {params: "seq token", columns: 1},
-	"inbox_subscriber.mark_started":          {params: "seq token ownerSuffix", columns: 1},
+	"inbox_subscriber.mark_started":          {params: "leases ownerSuffix", columns: 1},
 
 	"inbox_leases.complete_lease":       {params: "consumer id token"},
 	"inbox_dedup.delete_expired_leases": {params: "lockTimeout consumer id tenant key", columns: 3},
@@ -45,14 +46,13 @@ var signatures = map[string]signature{
 	"inbox_leases.release_lease":        {params: "consumer id token"},
 	"inbox_leases.renew_lease":          {params: "consumer id token duration"},
 
-	"inbox_failures.read_failing_duration": {params: "consumer id", columns: 1},
-	"inbox_record.lock_stored_row":         {params: "seq token", columns: 9},
-	"inbox_dedup.is_retry_leased":          {params: "consumer id seq token", columns: 1},
-	"inbox_retries.update_stored_row":      {params: "seq queue state tenant key metadata error failures delay digest"},
-	"inbox_record.set_must_run":            {params: "queue id token known"},
-	"inbox_record.delete_stored_row":       {params: "seq"},
-	"inbox_record.set_stored_identity":     {params: "seq id key metadata error digest"},
-	"inbox_record.read_stored_row":         {params: "seq", columns: 11},
+	"inbox_record.lock_stored_row":     {params: "seq token", columns: 9},
+	"inbox_dedup.is_retry_leased":      {params: "consumer id seq token", columns: 1},
+	"inbox_retries.update_stored_row":  {params: "seq queue state tenant key metadata error failures delay digest"},
+	"inbox_record.set_must_run":        {params: "queue id known"},
+	"inbox_record.delete_stored_row":   {params: "seq"},
+	"inbox_record.set_stored_identity": {params: "seq id key metadata error digest"},
+	"inbox_record.read_stored_row":     {params: "seq", columns: 11},
 
 	"outbox.claim_marked_one": {params: "owner token duration earliestDue mark", columns: 18},
 	"outbox.complete_claims":  {params: "leases", columns: 1},
@@ -72,7 +72,7 @@ var signatures = map[string]signature{
 		params: "queue id topic payload metadata error failures tenant key orderingKey " +
 			"delay contentType source occurredAt digest",
 	},
-	"inbox_retries.back_off_claimed":         {params: "seq token error failures delay", columns: 1},
+	"inbox_retries.back_off_claimed":         {params: "leases", columns: 1},
 	"inbox_subscriber.delete_leased_retries": {params: "leases"},
 	"inbox_ordering.summarize_stored":        {params: "queue consumer", columns: 2},
 	"inbox_ordering.find_topic_head":         {params: "queue orderingKey topic topicKey", columns: 2},

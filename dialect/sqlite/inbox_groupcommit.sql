@@ -1,0 +1,5 @@
+-- Statements of package groupcommit, which lets the writes of several messages share a transaction, for
+-- SQLite.
+-- The contracts are in ../postgres/inbox_groupcommit.sql.
+--
+-- This database needs no statement here.
