@@ -218,7 +218,7 @@ func cases(full bool) []benchmark {
 	for _, family := range [][]benchmark{
 		handlingCases(), consumingCases(), eventCases(), batchCases(), forwardingCases(), publisherCases(), latencyCases(), growthCases(full), memoryCases(),
 		mariaDBCases(), durableCases(), wakeUpCases(), idleCases(), producerCases(), keyCases(), distantCases(), backlogCases(), acceptCases(),
-		kafkaCases(), steadyCases(), throttleCases(),
+		leasedCases(), kafkaCases(), steadyCases(), throttleCases(),
 	} {
 		all = append(all, family...)
 	}
