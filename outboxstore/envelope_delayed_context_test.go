@@ -80,7 +80,7 @@ func TestC5_DelayInAContext(t *testing.T) {
 				if err := outbox.Publisher().Publish("t", delayedMessages(collecting)...); err != nil {
 					return err
 				}
-				return stage(delayedBy(ctx, call))
+				return collected.Insert(delayedBy(ctx, call))
 			},
 		},
 		"Stage": {
