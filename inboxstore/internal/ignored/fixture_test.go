@@ -14,8 +14,6 @@ type fixture struct {
 
 func newFixture(t *testing.T) fixture { return fixture{Inbox: inboxfixture.New(t), t: t} }
 
-const consumer = inboxfixture.Consumer
-
 // order is a message without an idempotency key.
 var order = inboxfixture.Message{ID: "a", Payload: "order"}
 

@@ -22,7 +22,7 @@ func (in *Inbox) Column(query string, args ...any) (values []string) {
 
 	rows, err := in.DB.QueryContext(in.t.Context(), query, args...)
 	require.NoError(in.t, err)
-	defer rows.Close()
+	defer func() { _ = rows.Close() }()
 
 	for rows.Next() {
 		var value string
