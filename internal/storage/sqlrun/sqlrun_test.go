@@ -74,5 +74,5 @@ func TestFallback(t *testing.T) {
 
 // PostgreSQL cannot decode an escape above U+007F in a database with the encoding SQL_ASCII.
 func TestJSONEscapesOnlyASCII(t *testing.T) {
-	require.Equal(t, "\"a\u2028b\u2029é\"", sqlrun.JSON("a\u2028b\u2029é")) //nolint:testifylint // JSONEq would hide the escapes
+	require.Equal(t, "\"a\u2028b\u2029é\"", sqlrun.JSON("a\u2028b\u2029é"))
 }

@@ -376,7 +376,7 @@ func TestB4_LockedRowInAGroupDelaysOnlyItsOwnWrite(t *testing.T) {
 
 				tx, err := s.db.BeginTx(t.Context(), &sql.TxOptions{Isolation: sql.LevelReadCommitted})
 				require.NoError(t, err)
-				defer tx.Rollback()
+				defer func() { _ = tx.Rollback() }()
 				_, err = tx.Exec("SELECT 1 FROM " + c.table + " WHERE consumer = 'ship' AND message_id = '" + locked + "' FOR UPDATE")
 				require.NoError(t, err)
 
