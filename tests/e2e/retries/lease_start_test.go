@@ -41,7 +41,7 @@ func (c *startConn) Exec(ctx context.Context, query string, args ...any) (int64,
 }
 
 func (c *startConn) observe(query string) {
-	c.isStart = c.isStart || strings.Contains(query, "SET lease_owner = ")
+	c.isStart = c.isStart || strings.Contains(strings.ToLower(query), "lease_owner = replace(")
 }
 
 func (c *startConn) Commit(ctx context.Context) error {
