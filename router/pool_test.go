@@ -11,6 +11,7 @@ import (
 
 	"github.com/ThreeDotsLabs/watermill/message"
 	wmmiddleware "github.com/ThreeDotsLabs/watermill/message/router/middleware"
+	"github.com/jmoiron/sqlx"
 	"github.com/stretchr/testify/require"
 
 	"github.com/watermill-inbox/watermill-inbox/dialect"
@@ -29,7 +30,11 @@ func newPooledBench(t *testing.T, connections int, change ...func(*router.Config
 	deadAfterOneFailure := func(cfg *router.Config) {
 		*cfg = router.Config{Inbox: cfg.Inbox, Retry: router.Retry{Tries: 1, MaxAttempts: 1}}
 	}
-	return newBenchOn(t, db.Work, append([]func(*router.Config){deadAfterOneFailure}, change...)...)
+
+	// Closing a prepared statement waits for its connection's mutex. If that connection waits for a sleeping handler's
+	// transaction, the fake clock would stand still.
+	work := uow.New(uow.SQLX(sqlx.NewDb(db.DB, "sqlite"), uow.Unprepared()), dialect.SQLite)
+	return newBenchOn(t, work, append([]func(*router.Config){deadAfterOneFailure}, change...)...)
 }
 
 func TestA24_RoutersShareTheLimitOfTheirPool(t *testing.T) {
